@@ -52,8 +52,11 @@ func (h Holders) SuccessorOf(m *Member) *Member {
 		return nil
 	}
 	for _, addr := range m.Entry.Addrs {
-		// Members that have run at the same time share an address, and can all be behind a partition.
 		holder := h[addr]
+		if holder == nil { // a change can name a member that the roster has already lost
+			continue
+		}
+		// Members that have run at the same time share an address, and can all be behind a partition.
 		started := time.UnixMilli(int64(holder.Entry.Started))
 		isLater := holder.Entry.Started > m.Entry.Started && started.After(m.Since.Add(-restart.DownWithin))
 		if holder != m && (holder.TakesPart() || isLater) {

@@ -102,8 +102,9 @@ func TestTheFirstNodeWorksButItsCallsAreIncomplete(t *testing.T) {
 		n.Start()
 		w.Sleep(joinTime)
 		w.must(n, "state put flags a on")
-		w.must(n, "state get flags a")
-		for _, command := range []string{"multicall demo.echo", "multicall --stream demo.echo", "abcast demo.echo"} {
+		for _, command := range []string{
+			"multicall demo.echo", "multicall --stream demo.echo", "abcast demo.echo", "state get flags a",
+		} {
 			w.awaitOutput(n, 0, command, term.Partial, "incomplete", w.Node(2).Address())
 		}
 		if n.Multicall().Complete() {
