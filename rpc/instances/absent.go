@@ -46,15 +46,24 @@ func (t *Table) mayServe(now time.Time, i *Instance) bool {
 		return i.State(now) != Terminating
 	}
 	isOmitted := i.source() == withdrawn || (!i.IsListed() && t.List.IsWhole && t.List.HasEntries())
-	return !isOmitted && t.leavesApplication(now, i.Member)
+	return !isOmitted && t.leavesApplication(i.Name)
 }
 
-// leavesApplication reports whether an application still served when a sidecar stopped. If the sidecar stopped before
-// the application had reconnected, its predecessor knows that.
-func (t *Table) leavesApplication(now time.Time, last *protocol.Member) bool {
-	return slices.ContainsFunc(t.Processes(last.Entry.Name), func(m *protocol.Member) bool {
-		return announcesReturn(m.Entry) && len(ServedAtStop(m.Entry)) > 0 && t.lastStop(now, m) == last
-	})
+// leavesApplication reports whether an application still served when a sidecar stopped. A sidecar that the application
+// has never reached knows nothing about it, so the last one that had methods or saw the end decides.
+func (t *Table) leavesApplication(name string) bool {
+	var witness *protocol.Member
+	for _, m := range t.Processes(name) {
+		isLater := witness == nil || m.Entry.Started > witness.Entry.Started
+		if isLater && (len(m.Entry.Handlers) > 0 || hasEnded(m.Entry)) {
+			witness = m
+		}
+	}
+	if witness == nil || hasEnded(witness.Entry) {
+		return false
+	}
+	hasCrashed := witness.Status == protocol.StatusDown && !witness.Entry.Draining
+	return hasCrashed || announcesReturn(witness.Entry)
 }
 
 // HasNeverServed reports whether no known sidecar of an instance has ever served a method.

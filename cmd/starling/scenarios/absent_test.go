@@ -43,6 +43,34 @@ func TestASidecarThatStopsBeforeItsApplicationMakesCallsUnknownUntilItReturns(t 
 	})
 }
 
+func TestASidecarThatItsApplicationNeverReachedIsNoEvidenceOfAnEnd(t *testing.T) {
+	for name, end := range sidecarEnds {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, nodetest.Options{Nodes: 3}, func(_ *testing.T, w world) {
+				n := w.Node(3)
+				n.App().Pause()
+				end(n)
+				for range 2 {
+					n.Start()
+					w.Sleep(time.Minute)
+					n.Stop()
+					w.Sleep(restart.Arrival)
+					w.wantUnknown(w.Node(1), "`starling forget node-3`")
+				}
+
+				n.Start() // its file names no method by now
+				n.App().Resume()
+				w.awaitOutput(w.Node(1), restart.Arrival, echoCall, term.OK, "3 of 3")
+				n.App().Kill()
+				w.Sleep(time.Second)
+				n.Stop()
+				w.Sleep(restart.Arrival)
+				w.must(w.Node(1), echoCall)
+			})
+		})
+	}
+}
+
 func TestACallThatDoesNotNeedAnAbsentInstanceSucceeds(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 3}, func(t *testing.T, w world) {
 		check(t, w.Node(2).App().JoinGroup(t.Context(), "near"))
