@@ -11,7 +11,7 @@ import (
 )
 
 // A handler can name its own recovery. The node publishes it like one of the key `recover`, which takes precedence. It
-// outlasts its worker, because an instance misses calls just while it has none.
+// outlasts its worker and its sidecar, because an instance misses calls just while it has no worker.
 
 // setNamed implements rpc.Config.SetRecoveries.
 func (r *recoverer) setNamed(methods []string, recoveries map[string]string) (err error) {
@@ -37,6 +37,15 @@ func (r *recoverer) setNamed(methods []string, recoveries map[string]string) (er
 		r.named = named
 	})
 	return err
+}
+
+// namedFor returns the named recoveries of some methods, for the next sidecar.
+func (r *recoverer) namedFor(methods []string) map[string]string {
+	r.publishing.Lock()
+	defer r.publishing.Unlock()
+	named := maps.Clone(r.named)
+	maps.DeleteFunc(named, func(method, _ string) bool { return !slices.Contains(methods, method) })
+	return named
 }
 
 // namedGroups returns the groups for the named recoveries that the configuration does not override. The caller must

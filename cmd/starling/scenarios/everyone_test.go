@@ -136,6 +136,28 @@ func TestAHandlerNamesItsRecovery(t *testing.T) {
 	})
 }
 
+func TestANamedRecoveryCoversTheTimeUntilTheWorkerFindsTheNextSidecar(t *testing.T) {
+	for name, end := range sidecarEnds {
+		for _, purge := range []string{"abcast delete", "multicall delete --node node-2 --timeout 200ms"} {
+			t.Run(name+" "+purge, func(t *testing.T) {
+				inCluster(t, withoutYAML, func(t *testing.T, w world) {
+					worker := startWorkers(w, withRecovery)[0]
+					worker.app.Pause()
+					end(w.Node(2))
+					w.Node(2).Start()
+					w.Sleep(time.Second)
+					w.run(w.Node(1), purge)
+					w.Sleep(spread)
+					worker.app.Resume()
+					w.Sleep(time.Minute)
+
+					wantWorkers(t, "0 deleted, 1 cleared", worker)
+				})
+			})
+		}
+	}
+}
+
 func TestTheConfiguredRecoveryTakesPrecedence(t *testing.T) {
 	o := nodetest.Options{Nodes: 2, NoApps: true, Config: "recover: {delete: clear}"}
 	inCluster(t, o, func(t *testing.T, w world) {
