@@ -12,7 +12,6 @@ import (
 type span struct{ from, to uint64 }
 
 func (s span) covers(o span) bool { return s.from <= o.from && o.to <= s.to }
-func (s span) count() uint64      { return s.to - s.from + 1 }
 
 // numbered has the ID of a broadcast and of some that follow it.
 type numbered struct {
