@@ -239,7 +239,7 @@ func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, p
 	last, repeat := (*starlingv1.LeadResponse)(nil), false
 	var keptUntil time.Time
 	for {
-		changed, cycle := s.store.Changed(), s.cfg.Life.State()
+		changed, cycle := s.store.Changed(LeaderBucket), s.cfg.Life.State()
 		if cycle.Phase() == life.Leaving {
 			if last.GetLeading() {
 				return resign(ctx, r, send)

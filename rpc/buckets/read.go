@@ -216,7 +216,7 @@ func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRe
 		return err
 	}
 	for revision := ""; ; {
-		changed := s.store.Changed()
+		changed := s.store.Changed(r.GetBucket())
 		got := s.since(r.GetBucket(), r.GetPrefix(), revision, r.GetResume())
 		if got.due {
 			b, taken, err := s.take(ctx, Size(got.Items))
@@ -271,9 +271,9 @@ func (s *Service) AwaitEntries(ctx context.Context, r *starlingv1.AwaitEntriesRe
 		return nil, err
 	}
 	resume := r.GetRevision() != "" && !strings.HasPrefix(r.GetRevision(), s.process)
-	for waited := false; ; {
-		changed := s.store.Changed()
-		got := s.since(r.GetBucket(), r.GetPrefix(), r.GetRevision(), resume)
+	for revision, waited := r.GetRevision(), false; ; {
+		changed := s.store.Changed(r.GetBucket())
+		got := s.since(r.GetBucket(), r.GetPrefix(), revision, resume)
 		if waited || got.due {
 			b, taken, err := s.take(ctx, Size(got.Items))
 			if err != nil {
@@ -282,6 +282,7 @@ func (s *Service) AwaitEntries(ctx context.Context, r *starlingv1.AwaitEntriesRe
 			memory.HandOver(ctx, b, taken)
 			return s.newChanges(r.GetBucket(), &got), nil
 		}
+		revision = got.revision // the changes of other keys are not read again
 		select {
 		case <-changed:
 		case <-got.news:

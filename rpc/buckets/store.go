@@ -2,16 +2,20 @@ package buckets
 
 import (
 	"cmp"
+	"hash/crc32"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/google/btree"
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// deletedMax is how many deleted keys are remembered for watches.
+// deletedMax is how many deleted keys are remembered for watches, in addition to one for each key with entries.
 const deletedMax = 4096
 
 // Entry is one entry as applications see it.
@@ -78,11 +82,11 @@ func (it *Item) size() int {
 type Store struct {
 	mu         sync.RWMutex // guards the rest
 	items      map[string]*item
-	log        []change      // ascending; a key is current only in its last change
-	revision   uint64        // begins with 1, because 0 selects everything
-	deleted    int           // number of items without entries
-	forgot     uint64        // deletions up to this revision are not remembered
-	changed    chan struct{} // closed at the next change
+	keys       *btree.BTreeG[string] // of items, in order
+	lanes      [256]lane
+	logged     int    // number of changes in all lanes
+	revision   uint64 // begins with 1, because 0 selects everything
+	deleted    int    // number of items without entries
 	policies   map[policyCount]int
 	remembered map[string]protocol.SharedDeleted // by bucket
 
@@ -90,6 +94,18 @@ type Store struct {
 	partition Partition           // the last one
 	down      map[peer.ID]absence // members that are down, and that this node still knows
 	heard     time.Time           // the last message from a member that then went down
+}
+
+// lane has the changes of the buckets whose names have the same hash, so that watchers do not pay for other buckets.
+// Unlike a table by name, lanes need no rule for forgetting a bucket that is empty but has a watcher.
+type lane struct {
+	log     []change      // ascending; a key is current only in its last change
+	forgot  uint64        // deletions up to this revision are not remembered
+	changed chan struct{} // closed at the next change; nil if nobody waits
+}
+
+func (s *Store) lane(bucket string) *lane {
+	return &s.lanes[crc32.ChecksumIEEE([]byte(bucket))%uint32(len(s.lanes))]
 }
 
 type item struct {
@@ -132,7 +148,7 @@ type change struct {
 // NewStore returns an empty Store.
 func NewStore() *Store {
 	return &Store{
-		items: map[string]*item{}, revision: 1, changed: make(chan struct{}), policies: map[policyCount]int{},
+		items: map[string]*item{}, keys: btree.NewOrderedG[string](32), revision: 1, policies: map[policyCount]int{},
 		remembered: map[string]protocol.SharedDeleted{}, conflicts: map[string]struct{}{}, down: map[peer.ID]absence{},
 	}
 }
@@ -144,19 +160,10 @@ func FullKey(bucket, key string) string { return bucket + "/" + key }
 func (s *Store) Apply(changes []protocol.StateChange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.compact()
 	for i := range changes {
 		s.change(changes[i].Key, func(it *item) { it.apply(&changes[i]) })
 	}
-	s.finish()
-}
-
-// finish ends a list of changes.
-func (s *Store) finish() {
-	if len(s.log) > 2*len(s.items)+deletedMax {
-		s.compact()
-	}
-	close(s.changed)
-	s.changed = make(chan struct{})
 }
 
 // change changes the entries of one key.
@@ -165,6 +172,7 @@ func (s *Store) change(key string, do func(*item)) {
 	if it == nil {
 		it = &item{}
 		s.items[key] = it
+		s.keys.ReplaceOrInsert(key)
 		s.deleted++
 	}
 	bucket, _, _ := strings.Cut(key, "/")
@@ -186,7 +194,13 @@ func (s *Store) change(key string, do func(*item)) {
 	}
 	s.revision++
 	it.revision = s.revision
-	s.log = append(s.log, change{s.revision, key})
+	s.logged++
+	l := s.lane(bucket)
+	l.log = append(l.log, change{s.revision, key})
+	if l.changed != nil {
+		close(l.changed)
+		l.changed = nil
+	}
 }
 
 func (it *item) apply(ch *protocol.StateChange) {
@@ -204,21 +218,51 @@ func (it *item) apply(ch *protocol.StateChange) {
 	it.entries = entries
 }
 
-// compact removes changes that later ones have replaced, and forgets the oldest deletions.
+// compact removes changes that later ones have replaced, and forgets the oldest deletions, once there are many. It runs
+// before a list of changes, so that a watcher can read all deletions of the list.
 func (s *Store) compact() {
-	s.log = slices.DeleteFunc(s.log, func(c change) bool {
-		it := s.items[c.key]
-		if it == nil || it.revision != c.revision {
-			return true
-		}
-		if it.policy() != "" || s.deleted <= deletedMax/2 {
-			return false
+	if s.logged <= 2*(len(s.items)-s.deleted)+deletedMax {
+		return
+	}
+	log := s.lastChanges("")
+	for i := range s.lanes {
+		s.lanes[i].log = nil
+	}
+	for _, c := range log {
+		bucket, _, _ := strings.Cut(c.key, "/")
+		l := s.lane(bucket)
+		if s.deleted <= deletedMax/2 || s.items[c.key].policy() != "" {
+			l.log = append(l.log, c)
+			continue
 		}
 		delete(s.items, c.key)
+		s.keys.Delete(c.key)
 		s.deleted--
-		s.forgot = c.revision
+		l.forgot = c.revision
+	}
+	s.logged = len(s.items)
+}
+
+// lastChanges returns the last change of each key with a prefix, ascending.
+func (s *Store) lastChanges(prefix string) (log []change) {
+	s.keys.AscendGreaterOrEqual(prefix, func(key string) bool {
+		if !strings.HasPrefix(key, prefix) {
+			return false
+		}
+		log = append(log, change{s.items[key].revision, key})
 		return true
 	})
+	slices.SortFunc(log, func(a, b change) int { return cmp.Compare(a.revision, b.revision) })
+	return log
+}
+
+// unread returns the changes that Since has to examine, and whether the watcher must begin again.
+func (s *Store) unread(bucket, prefix string, p Position) (log []change, reset bool) {
+	l := s.lane(bucket)
+	if p.Revision == 0 || p.Since < l.forgot || p.Revision > s.revision {
+		return s.lastChanges(FullKey(bucket, prefix)), true
+	}
+	return l.log[sort.Search(len(l.log), func(i int) bool { return l.log[i].revision > p.Revision }):], false
 }
 
 // Get returns all entries with a key. The caller must not change them.
@@ -246,15 +290,15 @@ func (s *Store) Revision(bucket, key string) uint64 {
 func (s *Store) Since(bucket, prefix string, p Position, limit int) Changes {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	out := Changes{Reset: p.Revision == 0 || p.Since < s.forgot || p.Revision > s.revision}
+	log, reset := s.unread(bucket, prefix, p)
+	out := Changes{Reset: reset}
 	if out.Reset {
 		p = Position{Since: s.revision}
 	}
-	from, _ := slices.BinarySearchFunc(s.log, p.Revision+1, func(c change, r uint64) int { return cmp.Compare(c.revision, r) })
 	p.Revision = s.revision
 	size, last := 0, uint64(0)
 	full := FullKey(bucket, prefix)
-	for _, c := range s.log[from:] {
+	for _, c := range log {
 		it := s.items[c.key]
 		if it == nil || it.revision != c.revision || !strings.HasPrefix(c.key, full) || p.Since >= c.revision && it.policy() == "" {
 			continue
@@ -275,9 +319,14 @@ func (s *Store) Since(bucket, prefix string, p Position, limit int) Changes {
 	return out
 }
 
-// Changed returns a channel that is closed at the next change. Call it before Since, so that no change is missed.
-func (s *Store) Changed() <-chan struct{} {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.changed
+// Changed returns a channel that is closed at the next change of a bucket, and rarely at that of another one. Call it
+// before Since, so that no change is missed.
+func (s *Store) Changed(bucket string) <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.lane(bucket)
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return l.changed
 }

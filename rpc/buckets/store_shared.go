@@ -93,10 +93,10 @@ func (s *Store) ApplyShared(entries []*protocol.SharedEntry) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.compact()
 	for _, e := range entries {
 		s.change(e.Key, func(it *item) { it.shared = withoutExpired(e) })
 	}
-	s.finish()
 }
 
 // policyCount identifies the number of keys in a bucket that have a policy.

@@ -28,7 +28,7 @@ func TestAWatcherHasAllEntriesAfterEachRead(t *testing.T) {
 					s.Apply([]protocol.StateChange{ch, {Owner: ch.Owner, Key: ch.Key, Deleted: true}})
 				}
 			case what > 5:
-				changed := s.Changed()
+				changed := s.Changed("b")
 				for more := true; more; {
 					got := s.Since("b", "k", at, rapid.SampledFrom([]int{0, 1}).Draw(t, "limit"))
 					if got.Reset {
@@ -45,7 +45,7 @@ func TestAWatcherHasAllEntriesAfterEachRead(t *testing.T) {
 				if !maps.Equal(seen, truth) {
 					t.Fatalf("the watcher has %v, the store %v", seen, truth)
 				}
-				s.Apply([]protocol.StateChange{{Owner: peer.ID{1}, Key: "other/k1", Value: "v"}})
+				s.Apply([]protocol.StateChange{{Owner: peer.ID{1}, Key: "b/other", Value: "v"}})
 				<-changed
 			case what == 0: // an entry that belongs to no node
 				key := fmt.Sprint("ks", rapid.IntRange(0, 1).Draw(t, "key"))
@@ -71,11 +71,66 @@ func TestAWatcherHasAllEntriesAfterEachRead(t *testing.T) {
 			if has := slices.ContainsFunc(slices.Collect(maps.Keys(truth)), func(k string) bool { return k[0] == 'S' }); has != (s.Policy("b") == LWW) {
 				t.Fatalf("the policy is %q, but there are entries with lww: %v", s.Policy("b"), has)
 			}
-			if len(s.log) > 2*len(s.items)+deletedMax || s.deleted > len(s.items) || s.deleted < 0 {
-				t.Fatalf("%d changes, %d items, %d deleted", len(s.log), len(s.items), s.deleted)
+			if s.logged > 2*len(s.items)+deletedMax || s.deleted > len(s.items) || s.deleted < 0 || s.keys.Len() != len(s.items) {
+				t.Fatalf("%d changes, %d items, %d deleted", s.logged, len(s.items), s.deleted)
 			}
 		}
 	})
+}
+
+// fill writes some keys with a prefix.
+func fill(s *Store, prefix string, n int) {
+	for i := range n {
+		s.Apply([]protocol.StateChange{{Owner: peer.ID{1}, Key: fmt.Sprint(prefix, i), Value: "v"}})
+	}
+}
+
+func TestAListExaminesOnlyItsOwnKeys(t *testing.T) {
+	s := NewStore()
+	fill(s, "flags/k", 20)
+	fill(s, "sessions/a", 1000)
+	fill(s, "sessions/b", 3)
+	fill(s, "sessions/c", 1000)
+	for _, c := range []struct {
+		bucket, prefix string
+		want           int
+	}{{"flags", "", 20}, {"sessions", "b", 3}, {"session", "", 0}} {
+		log, _ := s.unread(c.bucket, c.prefix, Position{})
+		if got := s.Since(c.bucket, c.prefix, Position{}, 0); len(log) != c.want || len(got.Items) != c.want {
+			t.Errorf("%+v: examined %d keys and returned %d", c, len(log), len(got.Items))
+		}
+	}
+}
+
+// Presence holds a key for each connection, and never uses it again.
+func TestKeysThatWereWrittenOnceAndDeletedAreForgotten(t *testing.T) {
+	s := NewStore()
+	for i := range 4 * deletedMax {
+		ch := protocol.StateChange{Owner: peer.ID{1}, Key: fmt.Sprint("online/", i), Value: "v"}
+		s.Apply([]protocol.StateChange{ch})
+		s.Apply([]protocol.StateChange{{Owner: ch.Owner, Key: ch.Key, Deleted: true}})
+	}
+	if len(s.items) > deletedMax {
+		t.Errorf("the store has %d keys without entries, want at most %d", len(s.items), deletedMax)
+	}
+}
+
+func TestAWatcherDoesNotPayForAnotherBucket(t *testing.T) {
+	s := NewStore()
+	fill(s, "flags/k", 20)
+	changed, at := s.Changed("flags"), s.Since("flags", "", Position{}, 0).Next
+	for i := range 4 * deletedMax { // so many that the store forgets deletions
+		ch := protocol.StateChange{Owner: peer.ID{1}, Key: fmt.Sprint("sessions/", i), Value: "v"}
+		s.Apply([]protocol.StateChange{ch, {Owner: ch.Owner, Key: ch.Key, Deleted: true}})
+	}
+	select {
+	case <-changed:
+		t.Error("the watcher was woken")
+	default:
+	}
+	if log, reset := s.unread("flags", "", at); len(log) > 0 || reset || s.lane("sessions").forgot == 0 {
+		t.Errorf("the watcher has %d changes to examine, and begins again: %v", len(log), reset)
+	}
 }
 
 // A node notices a partition only after some seconds. What was written before that belongs to the partition, too.
