@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -65,6 +67,9 @@ func TestAJSONPayloadSurvivesEveryWay(t *testing.T) {
 		var m starlingv1.MulticallRequest
 		err = UnmarshalJSON([]byte(text), &m)
 		check("JSON", m.GetPayload(), err)
+		if !bytes.Equal(m.GetPayload().GetData(), value) {
+			t.Fatalf("the payload became %q, want %q without space", m.GetPayload().GetData(), value)
+		}
 		if m.GetMethod() != "m" || m.GetMetadata()["payload"] != `{"json":1}` {
 			t.Fatalf("the rest of the message became %v", &m)
 		}
@@ -177,6 +182,35 @@ func TestWhatIsNotJSONIsAnError(t *testing.T) {
 		if err := UnmarshalJSON([]byte(text), &starlingv1.MulticallRequest{}); err == nil {
 			t.Errorf("%.50s was accepted", text)
 		}
+	}
+}
+
+// The sidecar checks a payload while it reads it. It must not accept more or less than encoding/json.
+func TestADamagedPayloadIsJudgedAsByEncodingJSON(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		value, err := json.Marshal(tree(2).Draw(t, "value"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		from := rapid.IntRange(0, len(value)).Draw(t, "from")
+		to := rapid.IntRange(from, min(from+2, len(value))).Draw(t, "to")
+		damage := rapid.SampledFrom([]string{"", " ", "\n", "\x01", ",", ":", `"`, `\`, "[", "]", "{", "}", "0", "-", ".", "x"})
+		value = slices.Concat(value[:from], []byte(damage.Draw(t, "damage")), value[to:])
+		isValid := json.Valid(value) && utf8.Valid(value)
+		text := slices.Concat([]byte(`{"payload":{"json":`), value, []byte(`}}`))
+		if err := UnmarshalJSON(text, &starlingv1.CallRequest{}); (err == nil) != isValid {
+			t.Fatalf("%q: %v, but encoding/json accepts it: %v", value, err, isValid)
+		}
+		if isPortable(value) && !isValid {
+			t.Fatalf("%q would be written as JSON", value)
+		}
+	})
+}
+
+func TestASyntaxErrorNamesItsPlace(t *testing.T) {
+	err := UnmarshalJSON([]byte(`{"payload":{"json":[1,x]}}`), &starlingv1.CallRequest{})
+	if err == nil || !strings.HasPrefix(err.Error(), "syntax error at byte 23: invalid character 'x'") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -5,172 +5,18 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"mime"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
-
-// UnmarshalJSON decodes a message as protojson does, except that a `json` payload becomes its text without insignificant space, in `data`. The
-// message does not use the memory of text.
-func UnmarshalJSON(text []byte, m proto.Message) error {
-	if err := json.Unmarshal(text, &anyValue{}); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			return fmt.Errorf("syntax error at byte %d: %w", syntax.Offset, err)
-		}
-		return err
-	}
-	if !utf8.Valid(text) {
-		return errors.New("the request is not UTF-8")
-	}
-	c := cutter{in: text}
-	if d := m.ProtoReflect().Descriptor(); mayHold(d) {
-		c.value(d)
-	}
-	if err := protojson.Unmarshal(c.rest(), m); err != nil {
-		// Package protojson begins its errors with "proto:" and randomly one of two kinds of space.
-		return errors.New(strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\u00a0", " "), "proto: "))
-	}
-	if len(c.cut) == 0 {
-		return nil
-	}
-	payloads(m, func(p *starlingv1.Payload) {
-		if v, ok := p.GetBody().(*starlingv1.Payload_Json); ok {
-			var data bytes.Buffer
-			_ = json.Compact(&data, c.cut[int(v.Json.GetNumberValue())]) // its syntax was checked above
-			setJSON(p, data.Bytes())
-		}
-	})
-	return nil
-}
-
-// setJSON sets the data of a payload to the text of a JSON value.
-func setJSON(p *starlingv1.Payload, text []byte) {
-	p.Body = &starlingv1.Payload_Data{Data: text}
-	if p.GetContentType() == "" {
-		p.ContentType = JSONContentType
-	}
-}
-
-// anyValue accepts every JSON value. Decoding into it only checks the syntax.
-type anyValue struct{}
-
-func (*anyValue) UnmarshalJSON([]byte) error { return nil }
-
-// cutter replaces each JSON payload in the text of a message by a number, which is its index in cut. The text must be valid JSON.
-type cutter struct {
-	in  []byte
-	i   int // the next byte
-	out []byte
-	to  int // the part of in before it is in out or cut
-	cut [][]byte
-}
-
-func (c *cutter) rest() []byte {
-	if len(c.cut) == 0 {
-		return c.in
-	}
-	return append(c.out, c.in[c.to:]...)
-}
-
-// space skips white space and returns the next byte.
-func (c *cutter) space() byte {
-	for c.in[c.i] == ' ' || c.in[c.i] == '\n' || c.in[c.i] == '\t' || c.in[c.i] == '\r' {
-		c.i++
-	}
-	return c.in[c.i]
-}
-
-// value processes a message of type d, or a list of such messages.
-func (c *cutter) value(d protoreflect.MessageDescriptor) {
-	switch c.space() {
-	case '[':
-		for c.i++; c.space() != ']'; {
-			if c.value(d); c.space() == ',' {
-				c.i++
-			}
-		}
-		c.i++
-	case '{':
-		for c.i++; c.space() != '}'; {
-			c.member(d)
-			if c.space() == ',' {
-				c.i++
-			}
-		}
-		c.i++
-	default:
-		c.skip()
-	}
-}
-
-func (c *cutter) member(d protoreflect.MessageDescriptor) {
-	from := c.i
-	c.skip()
-	var key string
-	_ = json.Unmarshal(c.in[from:c.i], &key) // a string, in valid JSON
-	c.space()
-	c.i++ // the colon
-	c.space()
-	f := d.Fields().ByJSONName(key)
-	if f == nil {
-		f = d.Fields().ByTextName(key)
-	}
-	switch {
-	case f == nil || f.Message() == nil || f.IsMap():
-		c.skip()
-	case d.FullName() == payloadName:
-		from = c.i
-		c.skip()
-		c.out = strconv.AppendInt(append(c.out, c.in[c.to:from]...), int64(len(c.cut)), 10)
-		c.cut, c.to = append(c.cut, c.in[from:c.i]), c.i
-	case mayHold(f.Message()):
-		c.value(f.Message())
-	default:
-		c.skip()
-	}
-}
-
-// skip skips a value of any type.
-func (c *cutter) skip() {
-	depth := 0
-	for {
-		switch c.in[c.i] {
-		case '"':
-			for c.i++; c.in[c.i] != '"'; c.i++ {
-				if c.in[c.i] == '\\' {
-					c.i++
-				}
-			}
-		case '{', '[':
-			depth++
-		case '}', ']':
-			depth--
-		default: // a number, true, false, null, or a character between values
-			if depth == 0 {
-				for c.i < len(c.in) && !bytes.ContainsRune([]byte(" \n\t\r,]}"), rune(c.in[c.i])) {
-					c.i++
-				}
-				return
-			}
-		}
-		c.i++
-		if depth == 0 {
-			return
-		}
-	}
-}
 
 // MarshalJSON encodes a message as protojson does, with the field names of the .proto files and with all fields. A payload in `data` is written
 // as `json` or `text` if its content type and its bytes allow that. Marshal changes the payloads of the message, so the caller must not use
@@ -255,13 +101,12 @@ func formOf(p *starlingv1.Payload, withSuffix bool) form {
 		return asData
 	}
 	kind, _, _ := mime.ParseMediaType(p.GetContentType())
-	isJSON := func() bool { return json.Valid(p.GetData()) && isPortable(p.GetData()) }
 	switch {
 	case strings.HasPrefix(kind, "text/"):
 		return asText
-	case kind == JSONContentType && isJSON():
+	case kind == JSONContentType && isPortable(p.GetData()):
 		return asJSON
-	case withSuffix && strings.HasSuffix(kind, "+json") && isJSON():
+	case withSuffix && strings.HasSuffix(kind, "+json") && isPortable(p.GetData()):
 		return asDataAndJSON
 	default:
 		return asData
