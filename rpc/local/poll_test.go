@@ -161,3 +161,20 @@ func TestARequestGoesToTheLeaseThatPolls(t *testing.T) {
 		}
 	})
 }
+
+func TestALeaseThatHasLostItsRequestsReceivesNewOnes(t *testing.T) {
+	testLeases(t, func(p pollers) {
+		const unanswered = 64 // as many as a lease can have
+		lease := p.take(&starlingv1.PollRequest{Methods: []string{"m"}, Keep: "10m", Wait: "1ms"}).GetLease()
+		poll := &starlingv1.PollRequest{Lease: lease, Wait: "1s"}
+		for range unanswered {
+			p.call("m")
+			p.take(poll)
+		}
+		time.Sleep(3 * time.Minute)
+		p.call("m")
+		if p.take(poll).GetRequest() == nil {
+			t.Error("the lease received no request")
+		}
+	})
+}
