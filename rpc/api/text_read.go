@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -27,10 +28,10 @@ func UnmarshalJSON(text []byte, m proto.Message) error {
 	dec := jsontext.NewDecoder(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	c := cutter{Decoder: dec, in: text}
 	if err := c.value(m.ProtoReflect().Descriptor()); err != nil {
-		if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-			return fmt.Errorf("syntax error at byte %d: %w", min(int(syntax.ByteOffset)+1, len(text)), syntax.Err)
+		if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return fmt.Errorf("syntax error at byte %d: %w", syntax.ByteOffset+1, syntax.Err)
 		}
-		return fmt.Errorf("syntax error: %w", err)
+		return fmt.Errorf("syntax error at byte %d: unexpected end of JSON input", len(text))
 	}
 	if err := protojson.Unmarshal(append(c.out, text[c.to:]...), m); err != nil {
 		// Package protojson begins its errors with "proto:" and randomly one of two kinds of space.
