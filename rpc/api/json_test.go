@@ -194,7 +194,7 @@ func TestADamagedPayloadIsJudgedAsByEncodingJSON(t *testing.T) {
 		}
 		from := rapid.IntRange(0, len(value)).Draw(t, "from")
 		to := rapid.IntRange(from, min(from+2, len(value))).Draw(t, "to")
-		damage := rapid.SampledFrom([]string{"", " ", "\n", "\x01", ",", ":", `"`, `\`, "[", "]", "{", "}", "0", "-", ".", "x"})
+		damage := rapid.SampledFrom(append(strings.Split(" \n\x01,:\"\\[]{}0-.x", ""), ""))
 		value = slices.Concat(value[:from], []byte(damage.Draw(t, "damage")), value[to:])
 		isValid := json.Valid(value) && utf8.Valid(value)
 		text := slices.Concat([]byte(`{"payload":{"json":`), value, []byte(`}}`))

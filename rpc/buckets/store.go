@@ -101,7 +101,7 @@ type Store struct {
 type lane struct {
 	log     []change      // ascending; a key is current only in its last change
 	forgot  uint64        // deletions up to this revision are not remembered
-	changed chan struct{} // closed at the next change; nil if nobody waits
+	changed chan struct{} // closed at the next change; nil without a watcher
 }
 
 func (s *Store) lane(bucket string) *lane {

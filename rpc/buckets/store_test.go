@@ -71,7 +71,7 @@ func TestAWatcherHasAllEntriesAfterEachRead(t *testing.T) {
 			if has := slices.ContainsFunc(slices.Collect(maps.Keys(truth)), func(k string) bool { return k[0] == 'S' }); has != (s.Policy("b") == LWW) {
 				t.Fatalf("the policy is %q, but there are entries with lww: %v", s.Policy("b"), has)
 			}
-			if s.logged > 2*len(s.items)+deletedMax || s.deleted > len(s.items) || s.deleted < 0 || s.keys.Len() != len(s.items) {
+			if s.logged > 2*len(s.items)+deletedMax || s.deleted > len(s.items) || s.deleted < 0 {
 				t.Fatalf("%d changes, %d items, %d deleted", s.logged, len(s.items), s.deleted)
 			}
 		}
@@ -110,7 +110,7 @@ func TestKeysThatWereWrittenOnceAndDeletedAreForgotten(t *testing.T) {
 		s.Apply([]protocol.StateChange{ch})
 		s.Apply([]protocol.StateChange{{Owner: ch.Owner, Key: ch.Key, Deleted: true}})
 	}
-	if len(s.items) > deletedMax {
+	if len(s.items) > deletedMax || s.keys.Len() > deletedMax {
 		t.Errorf("the store has %d keys without entries, want at most %d", len(s.items), deletedMax)
 	}
 }
@@ -119,7 +119,7 @@ func TestAWatcherDoesNotPayForAnotherBucket(t *testing.T) {
 	s := NewStore()
 	fill(s, "flags/k", 20)
 	changed, at := s.Changed("flags"), s.Since("flags", "", Position{}, 0).Next
-	for i := range 4 * deletedMax { // so many that the store forgets deletions
+	for i := range 4 * deletedMax { // enough for the store to forget deletions
 		ch := protocol.StateChange{Owner: peer.ID{1}, Key: fmt.Sprint("sessions/", i), Value: "v"}
 		s.Apply([]protocol.StateChange{ch, {Owner: ch.Owner, Key: ch.Key, Deleted: true}})
 	}
