@@ -52,7 +52,7 @@ func TestServicesWorkInTheHardEventsOfTheirPlatform(t *testing.T) {
 		{compose, 3, []event{coldStart, cutOffCaller}},
 		{compose, 5, []event{coldStart, hiddenReturn}},
 		{compose, 2, []event{coldStart, {"a second project", (*service).shareNetwork}}},
-		{swarmWithOneTask, 1, []event{{"a task that is never listed", (*service).startUnlisted}}},
+		{swarm, 1, []event{{"a task that is never listed", (*service).startUnlisted}}},
 	} {
 		t.Run(fmt.Sprint(c.platform.name, "-", c.size), func(t *testing.T) {
 			runService(t, c.platform, c.size, *from, c.events...)

@@ -68,11 +68,6 @@ var (
 		name: "swarm", heading: "Docker Swarm", domain: "tasks.shop_cart.", ttl: 10 * time.Minute, sizes: []int{3, 5},
 		checksHealth: true,
 	}
-	// With one task, the manual omits the key.
-	swarmWithOneTask = platform{
-		name: "swarm", heading: swarm.heading, key: "bootstrap", domain: swarm.domain, ttl: swarm.ttl,
-		checksHealth: true,
-	}
 	// Five tasks exceed the limit of a response only during a deployment.
 	ecs = platform{
 		name: "ecs", heading: "ECS with Cloud Map", domain: "cart.shop.internal.", ttl: 10 * time.Second,

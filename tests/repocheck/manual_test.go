@@ -10,8 +10,8 @@ import (
 
 // The budgets keep the manual readable in an afternoon. Words are counted as by `wc -w`, including code and comments.
 const (
-	guideWordsMax         = 32_468
-	manualWordsMax        = 54_097 // the guides and the handwritten reference
+	guideWordsMax         = 29_290
+	manualWordsMax        = 52_000 // the guides and the handwritten reference
 	referencePageWordsMax = 2_500
 )
 
