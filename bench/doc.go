@@ -9,4 +9,5 @@
 //
 // With the argument outages, it measures instead how right caches stay during outages. The package outages has that
 // method. With the argument scale, it measures how costs grow with the number of nodes; see scale_steps.go.
+// With the argument breadth, it measures the CPU time of each feature through each interface; see breadth_features.go.
 package main

@@ -22,6 +22,7 @@ const (
 	scaleFile     = "docs/figures/scale.json"
 	largeFile     = "docs/figures/large.json"
 	pathsFile     = "docs/figures/paths.json"
+	breadthFile   = "docs/figures/breadth.json"
 	scalePlotFile = "docs/figures/scale.svg"
 	plotFile      = "docs/figures/benchmarks.svg"
 	guidePage     = "docs/benchmarks.md"
@@ -90,10 +91,11 @@ func publishRows(root, file string, run any, firstKey string) error {
 // A document has the stored runs of all benchmarks, for the templates.
 type document struct {
 	page
-	Outages *outageRun // nil if there is none
-	Scale   *scaleRun  // nil if there is none
-	Large   *scaleRun  // played members and embedded nodes; nil if there is none
-	Paths   *scaleRun  // direct calls and the tree; nil if there is none
+	Outages *outageRun  // nil if there is none
+	Scale   *scaleRun   // nil if there is none
+	Large   *scaleRun   // played members and embedded nodes; nil if there is none
+	Paths   *scaleRun   // direct calls and the tree; nil if there is none
+	Breadth *breadthRun // nil if there is none
 }
 
 // Operations returns the operations of the benchmark of outages.
@@ -119,7 +121,9 @@ func publishAgain(root string) error {
 	if err := readJSON(root, resultsFile, &p.page); err != nil {
 		return err
 	}
-	runs := map[string]any{outagesFile: &p.Outages, scaleFile: &p.Scale, largeFile: &p.Large, pathsFile: &p.Paths}
+	runs := map[string]any{
+		outagesFile: &p.Outages, scaleFile: &p.Scale, largeFile: &p.Large, pathsFile: &p.Paths, breadthFile: &p.Breadth,
+	}
 	for file, run := range runs {
 		if err := readJSON(root, file, run); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err

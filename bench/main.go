@@ -116,6 +116,9 @@ func run(ctx context.Context, args []string) error {
 	if len(args) > 0 && args[0] == "scale" {
 		return runScale(ctx, args[1:])
 	}
+	if len(args) > 0 && args[0] == "breadth" {
+		return runBreadth(ctx, args[1:])
+	}
 	o, err := parse(args)
 	if err != nil {
 		return err

@@ -122,7 +122,7 @@ func copyOfPages(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{outagesFile, scaleFile, largeFile, pathsFile} {
+	for _, name := range []string{outagesFile, scaleFile, largeFile, pathsFile, breadthFile} {
 		if stored, err := os.ReadFile(filepath.Join(root, name)); err == nil {
 			if err := writeFile(dir, name, string(stored)); err != nil {
 				t.Fatal(err)

@@ -236,19 +236,27 @@ func servers(server, role string, count int) func(*cluster) error {
 // startRedis returns a function that starts one server, and an application with this role on each node.
 func startRedis(role string) func(*cluster) error {
 	return func(c *cluster) error {
-		address := withPort(c.hosts, redisPort)[0]
-		cmd := exec.Command("redis-server", "--bind", c.hosts[0], "--port", strconv.Itoa(redisPort), "--save", "")
-		cmd.Dir = c.lab.dir
-		server, err := c.lab.Start(c.file(0, ".log"), cmd)
-		if err != nil {
+		if err := startRedisServer(c); err != nil {
 			return err
 		}
-		c.nodes[0] = node{process: server, address: address}
-		if err := server.Listens("tcp", address); err != nil {
-			return err
-		}
-		return c.startApps(func(int) []string { return []string{c.app, role, address} })
+		return c.startApps(func(i int) []string { return []string{c.app, role, c.nodes[i].address} })
 	}
+}
+
+// startRedisServer starts the server on the first node, and gives its address to all.
+func startRedisServer(c *cluster) error {
+	address := withPort(c.hosts, redisPort)[0]
+	cmd := exec.Command("redis-server", "--bind", c.hosts[0], "--port", strconv.Itoa(redisPort), "--save", "")
+	cmd.Dir = c.lab.dir
+	server, err := c.lab.Start(c.file(0, ".log"), cmd)
+	if err != nil {
+		return err
+	}
+	c.nodes[0].process = server
+	for i := range c.nodes {
+		c.nodes[i].address = address
+	}
+	return server.Listens("tcp", address)
 }
 
 // startApps starts a system that has one process on each node.

@@ -67,7 +67,9 @@ type Child struct {
 	End context.Context // canceled when the process has ended
 	log string
 
-	FinalCPU time.Duration // all CPU time that it has used; valid after End
+	// These are valid after End.
+	FinalCPU  time.Duration // all CPU time that it has used
+	Succeeded bool          // its exit code is 0
 }
 
 // Start runs cmd in its own process group, so that only this program receives Ctrl-C from the terminal. A log file
@@ -92,6 +94,7 @@ func (s *Starter) Start(path string, cmd *exec.Cmd) (*Child, error) {
 	go func() { // runs until the process ends
 		_ = cmd.Wait() // the log contains the reason
 		c.FinalCPU = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+		c.Succeeded = cmd.ProcessState.Success()
 		reaped()
 	}()
 	s.mu.Lock()
