@@ -16,8 +16,9 @@ conformance-quick: ## the same only with Go, Python and Node, without asyncio, p
 python: ## lint and test the Python library in an environment of its own (1 minute; needs Python 3.10)
 python: clients/python/.venv/installed
 	cd clients/python && $(PYTHON_TOOLS)/bin/ruff check . && $(PYTHON_TOOLS)/bin/ruff format --check . && .venv/bin/python -m mypy --cache-dir $(PYTHON_TOOLS)/mypy/library
-	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml .ci release tests/compat
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache --config clients/python/pyproject.toml .ci release tests/compat bench/apps
 	$(PYTHON_TOOLS)/bin/mypy --strict --cache-dir $(PYTHON_TOOLS)/mypy/scripts .ci/report.py release/package.py release/registries.py tests/compat/testdata/surface.py
+	MYPYPATH=clients/python/src $(PYTHON_TOOLS)/bin/mypy --strict --cache-dir $(PYTHON_TOOLS)/mypy/bench bench/apps/features/python
 	go build -buildvcs=false -o bin/starling ./cmd/starling
 	cd clients/python && PATH=$(CURDIR)/bin:$$PATH .venv/bin/python -m pytest -q -n 4 -k 'not with_redis' $(if $(JUNIT),--junitxml=$(JUNIT).python.xml)
 
@@ -48,6 +49,7 @@ clients/python/.venv/installed: clients/python/pyproject.toml $(PYTHON_TOOLS)/in
 
 node: ## lint and test the Node library, and install it in an empty directory (1 minute; needs Node 20 and redis-server)
 node: node-build
+	cd bench/apps/features/node && $(CURDIR)/clients/node/node_modules/.bin/biome check --error-on-warnings
 	cd clients/node && npm run lint && PATH=$(CURDIR)/bin:$$PATH $(if $(JUNIT),$(NODE_REPORTS)) npm test
 NODE_REPORTS = NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout --test-reporter=junit --test-reporter-destination=$(JUNIT).node.xml'
 

@@ -4,7 +4,6 @@ import asyncio
 import sys
 
 from orders import PATIENCE, TARGET, Order, arrivals, expect, key, obey_async
-
 from starlingmesh import Event, Request, aio
 
 

@@ -4,7 +4,6 @@ import sys
 import threading
 
 from orders import PATIENCE, TARGET, Order, arrivals, expect, key, obey
-
 from starlingmesh import App, Mirror
 
 
