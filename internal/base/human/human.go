@@ -1,4 +1,4 @@
-// Package human formats counts, durations, lists and long texts for people. It does not know terminals.
+// Package human formats counts, durations, lists and long texts for people. It does not know colors or screen sizes.
 package human
 
 import (
@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -34,12 +36,16 @@ func Duration(seconds float64) string {
 }
 
 // ShortList returns the first names of a list.
-func ShortList(names []string) string {
-	const most = 4
+func ShortList(names []string) string { return firstOf(names, 4, " ") }
+
+// List returns at most the first names of a list, separated by commas, and how many more there are.
+func List(names []string, most int) string { return firstOf(names, most, ", ") }
+
+func firstOf(names []string, most int, separator string) string {
 	if len(names) <= most {
-		return strings.Join(names, " ")
+		return strings.Join(names, separator)
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], " "), len(names)-most)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], separator), len(names)-most)
 }
 
 // OneLine joins the lines of a text with semicolons, such as those of [errors.Join].
@@ -88,4 +94,17 @@ func ShellWord(text string) string {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// IsControl reports whether a character can change how a terminal shows other text.
+func IsControl(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
+
+// Visible replaces all control characters.
+func Visible(text string) string {
+	return strings.Map(func(r rune) rune {
+		if IsControl(r) {
+			return utf8.RuneError
+		}
+		return r
+	}, text)
 }

@@ -71,9 +71,7 @@ func (a *Arrivals) Begin(ctx context.Context, sender Sender, size int, stop func
 			return m, nil
 		}
 		if look == nil {
-			ticker := time.NewTicker(arrivalTime / 10)
-			defer ticker.Stop()
-			look = ticker.C
+			look = time.Tick(arrivalTime / 10)
 		}
 		select {
 		case <-freed:

@@ -7,6 +7,8 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 // After a failure, Accept waits for acceptPauseMin. The time doubles with each further failure, up to acceptPauseMax.
@@ -29,10 +31,7 @@ func Accept[C net.Conn](ctx context.Context, accept func() (C, error), failed fu
 			err = fmt.Errorf("%w; %s", err, DescriptorsFix)
 		}
 		failed(err, pause == acceptPauseMin)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		_ = idle.Sleep(ctx, pause)
 		pause = min(2*pause, acceptPauseMax)
 	}
 }

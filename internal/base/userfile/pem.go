@@ -7,6 +7,8 @@ import (
 	"encoding/pem"
 	"fmt"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/deadline"
 )
 
 const pemBegin = "-----BEGIN "
@@ -105,9 +107,7 @@ func validity(pair *tls.Certificate) (from, until time.Time) {
 		if i == 0 {
 			until = c.NotAfter
 		}
-		if c.NotBefore.After(from) {
-			from = c.NotBefore
-		}
+		from = deadline.Later(from, c.NotBefore)
 	}
 	return from, until
 }

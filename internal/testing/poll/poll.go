@@ -11,15 +11,14 @@ import (
 // Until calls condition at an interval until it returns nil. If ctx ends first, Until returns the cause and the last
 // error of the condition.
 func Until(ctx context.Context, every time.Duration, condition func() error) error {
-	ticks := time.NewTicker(every)
-	defer ticks.Stop()
+	ticks := time.Tick(every)
 	for {
 		err := condition()
 		if err == nil {
 			return nil
 		}
 		select {
-		case <-ticks.C:
+		case <-ticks:
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
