@@ -54,7 +54,7 @@ func (o *Overlay) dial(d protocol.Dial) {
 // Other failures are usual, because nodes end. If this node is alone because of them, the checks of its health report them.
 func (o *Overlay) logFailedDial(d *protocol.Dial, addr string, why protocol.DialWhy, err error) {
 	if errors.Is(err, errNotAllowed) {
-		o.log.Warn("address of a member ignored", "peer", o.nameOf(d.Expect), "addr", addr, "err", err)
+		o.log.Warn("address of a member ignored", "peer", o.Roster().NameOf(d.Expect), "addr", addr, "err", err)
 		return
 	}
 	if sock.OutOfDescriptors(err) {
@@ -108,7 +108,7 @@ func (o *Overlay) dialOne(ctx context.Context, d *protocol.Dial, addr string, le
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/time.Duration(left))
 		defer cancel()
 	}
-	if !d.Expect.IsZero() && o.faults.cuts(o.nameOf(d.Expect)) {
+	if !d.Expect.IsZero() && o.faults.cuts(o.Roster().NameOf(d.Expect)) {
 		return reject(faultInjected, errors.New("blocked by fault injection"))
 	}
 	var l *link.Link

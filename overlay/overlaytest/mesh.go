@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/overlay/internal/state/shared"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -80,14 +81,7 @@ func (m *Mesh) Submit(in protocol.Input) {
 	m.mu.Lock()
 	m.inbox = append(m.inbox, in)
 	m.mu.Unlock()
-	m.poke()
-}
-
-func (m *Mesh) poke() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	idle.Wake(m.wake)
 }
 
 // Roster returns the members.
@@ -111,7 +105,7 @@ func (m *Mesh) Change(kind protocol.ChangeKind, members ...*protocol.Member) {
 	m.roster = r
 	m.inbox = append(m.inbox, output{out: changed})
 	m.mu.Unlock()
-	m.poke()
+	idle.Wake(m.wake)
 }
 
 // merge is a shared entry of another node.

@@ -3,6 +3,8 @@ package protocol
 import (
 	"iter"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
 )
 
 // LongPause is Pause for the passes that neither calls, watches nor the majority wait for. In a deployment, one such
@@ -44,4 +46,12 @@ func (r *Roster) Diff(old *Roster) iter.Seq2[*Member, *Member] {
 			}
 		}
 	}
+}
+
+// NameOf returns the name of a member. If the node is not a member, it returns the beginning of its ID.
+func (r *Roster) NameOf(id peer.ID) string {
+	if m := r.Get(id); m != nil {
+		return m.Entry.Name
+	}
+	return id.Short()
 }

@@ -11,11 +11,9 @@ import (
 // Stats has the current state, and counters since the start.
 type Stats struct {
 	Active, Passive []peer.ID           // the views in the order of the IDs
-	Component       peer.ID             // zero: unknown
 	Health          int                 // of this node; 0 is healthy
 	Overload        overload.Scope      // what is short of CPU time
 	Pooled          int                 // number of pooled links, including those that are being opened
-	Running         int                 // number of calls that applications are processing
 	RoundTrips      histogram.Histogram // of pings to peers
 	Calls           multicall.Stats
 	State           state.TotalStats
@@ -30,8 +28,8 @@ func (c *Core) Held() (all, kept int) {
 // Stats returns the statistics.
 func (c *Core) Stats() Stats {
 	return Stats{
-		Active: c.views.Active(), Passive: c.views.Passive(), Component: c.heal.Component(),
+		Active: c.views.Active(), Passive: c.views.Passive(),
 		Health: c.dir.Level().Score, Overload: c.dir.Level().Scope(),
-		Pooled: c.pool.entries.Len(), Running: c.running, RoundTrips: c.roundTrips, Calls: c.calls.Stats(), State: c.state.Stats(),
+		Pooled: c.pool.entries.Len(), RoundTrips: c.roundTrips, Calls: c.calls.Stats(), State: c.state.Stats(),
 	}
 }

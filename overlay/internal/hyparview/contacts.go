@@ -3,6 +3,7 @@ package hyparview
 import (
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -80,9 +81,7 @@ func (v *Views) dialContacts(now time.Time, out *protocol.Out) {
 			c.startAt = first
 			return
 		}
-		if c.budgetAt.Before(now) {
-			c.budgetAt = now
-		}
+		c.budgetAt = deadline.Later(c.budgetAt, now)
 		c.budgetAt, c.retry = c.budgetAt.Add(contactGap), !c.retry
 		v.dialContact(now, e, out)
 	}

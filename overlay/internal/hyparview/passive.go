@@ -3,6 +3,7 @@ package hyparview
 import (
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -33,9 +34,7 @@ func (v *Views) addPassive(info protocol.PeerInfo, met time.Time) {
 		if info.Incarnation < old.info.Incarnation {
 			info = old.info
 		}
-		if met.Before(old.met) {
-			met = old.met
-		}
+		met = deadline.Later(met, old.met)
 		v.passive.Delete(info.ID) // its name can be different
 	}
 	if !v.makeNameFree(&info) {

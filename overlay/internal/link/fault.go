@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/deadline"
 )
 
 // Fault is an injected fault in one direction of a link. The zero Fault has no effect.
@@ -53,9 +55,7 @@ func (f *activeFault) hold(now time.Time, size int, random func() float64) (wait
 	if f.Rate > 0 {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if f.free.Before(now) {
-			f.free = now
-		}
+		f.free = deadline.Later(f.free, now)
 		f.free = f.free.Add(time.Duration(size) * time.Second / time.Duration(f.Rate))
 		wait += f.free.Sub(now)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -44,10 +45,7 @@ func (r *replica) digest() uint64 {
 
 // mix is the finalizer of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
 func mix(x uint64) uint64 {
-	x += 0x9e3779b97f4a7c15
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
+	return rendezvous.Spread(x + 0x9e3779b97f4a7c15)
 }
 
 func (s *State) add(r *replica) {
