@@ -97,10 +97,8 @@ const callKey = "starling.call"
 // CallID returns the text that identifies the call in logs, traces and lists. It is the same on all nodes if an observer of the caller's
 // node has used ShareID.
 func (s *Step) CallID() string {
-	for _, m := range s.Meta {
-		if m.Key == callKey {
-			return m.Value
-		}
+	if shared := protocol.MetaValue(s.Meta, callKey); shared != "" {
+		return shared
 	}
 	if s.Ref > 0 {
 		return fmt.Sprintf("%.8s-%d", s.Caller, s.Ref)

@@ -64,11 +64,8 @@ func CheckName(name string) string {
 		return "must be valid UTF-8"
 	case name[0] == '/':
 		return "must not begin with /"
-	}
-	for _, r := range name {
-		if unicode.IsControl(r) {
-			return "must not contain control characters"
-		}
+	case strings.ContainsFunc(name, unicode.IsControl):
+		return "must not contain control characters"
 	}
 	return ""
 }

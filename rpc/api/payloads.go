@@ -1,6 +1,7 @@
 package api
 
 import (
+	"strings"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -15,6 +16,13 @@ import (
 
 // JSONContentType of JSON payloads.
 const JSONContentType = "application/json"
+
+// IsJSON reports whether the client libraries decode a payload with this content type as JSON.
+func IsJSON(contentType string) bool {
+	name, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	name = strings.TrimSpace(name)
+	return name == JSONContentType || strings.HasSuffix(name, "+json")
+}
 
 var payloadName = (&starlingv1.Payload{}).ProtoReflect().Descriptor().FullName()
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/notice"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -121,9 +122,7 @@ func (s *Service) candidate(ctx context.Context, r *starlingv1.LeadRequest, key 
 		return err
 	}
 	if early := time.Until(s.cfg.Life.State().KnownAt); early > 0 { // a candidate that others do not see would lead together with one of them
-		select {
-		case <-time.After(early):
-		case <-ctx.Done():
+		if idle.Sleep(ctx, early) != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -168,8 +167,7 @@ func (s *Service) noMajority(r *starlingv1.LeadRequest) string {
 func (s *Service) awaitMajority(
 	ctx context.Context, r *starlingv1.LeadRequest, send func(*starlingv1.LeadResponse) error,
 ) (bool, error) {
-	look := time.NewTicker(majorityEvery)
-	defer look.Stop()
+	look := time.Tick(majorityEvery)
 	end := notice.Wait(func() {
 		s.cfg.Log.Warn("a role waits for a majority", "role", r.GetName(), "why", s.noMajority(r))
 	})
@@ -184,7 +182,7 @@ func (s *Service) awaitMajority(
 			return false, err
 		}
 		select {
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
@@ -219,12 +217,10 @@ func (s *Service) writeTurn(ctx context.Context, h *Holder, key string, turn uin
 	if refused, ok := errors.AsType[*api.Error](err); !ok || refused.Reason != api.WritesTooFast {
 		return err
 	}
-	select {
-	case <-time.After(applyEvery):
-		return errNewTurn
-	case <-ctx.Done():
+	if idle.Sleep(ctx, applyEvery) != nil {
 		return context.Cause(ctx)
 	}
+	return errNewTurn
 }
 
 // errNewTurn means that the application must apply again like a newcomer, because a later candidate may lead by now. It
@@ -233,8 +229,7 @@ var errNewTurn = errors.New("the turn is over")
 
 // reportLeader returns nil when the node leaves, and the application does not lead.
 func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, pauses uint64, rivals *inquiry, send func(*starlingv1.LeadResponse) error) error {
-	look := time.NewTicker(repeatEvery)
-	defer look.Stop()
+	look := time.Tick(repeatEvery)
 	defer rivals.end()
 	last, repeat := (*starlingv1.LeadResponse)(nil), false
 	var keptUntil time.Time
@@ -274,7 +269,7 @@ func (s *Service) reportLeader(ctx context.Context, r *starlingv1.LeadRequest, p
 		case rivals.none = <-rivals.answer:
 			rivals.end()
 		case <-cycle.Changed:
-		case <-look.C:
+		case <-look:
 			repeat = true
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -308,10 +303,7 @@ func (s *Service) settledLeader(
 	if now.GetLeading() == last.GetLeading() || isDisplaced || !s.cfg.SidesJoin() {
 		return now
 	}
-	select {
-	case <-time.After(refuteTime):
-	case <-ctx.Done():
-	}
+	_ = idle.Sleep(ctx, refuteTime)
 	return s.leader(r)
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/overlay/peer"
 )
 
@@ -92,10 +93,7 @@ func (q *inquiry) ask(ctx context.Context) bool {
 	if err == nil && !slices.ContainsFunc(answers, q.isEarlier) {
 		return true
 	}
-	select {
-	case <-time.After(askAgainAfter):
-	case <-ctx.Done():
-	}
+	_ = idle.Sleep(ctx, askAgainAfter)
 	return false
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/internal/base/disk"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -164,11 +165,10 @@ func (s *Saver) removeParts() {
 
 // Run saves the entries when they have changed, until ctx ends.
 func (s *Saver) Run(ctx context.Context) error {
-	tick := time.NewTicker(saveEvery)
-	defer tick.Stop()
+	tick := time.Tick(saveEvery)
 	for {
 		select {
-		case <-tick.C:
+		case <-tick:
 			s.Save(ctx)
 		case <-s.urgent:
 			s.Save(ctx)
@@ -180,10 +180,7 @@ func (s *Saver) Run(ctx context.Context) error {
 
 // SaveSoon makes Run save the entries without waiting for its next turn. It does not block.
 func (s *Saver) SaveSoon() {
-	select {
-	case s.urgent <- struct{}{}:
-	default: // a save that has not begun yet has this change too
-	}
+	idle.Wake(s.urgent) // a save that has not begun yet has this change too
 }
 
 // Save saves the entries if they have changed. The event loop of the overlay must run, or ctx must end.

@@ -3,7 +3,6 @@ package buckets
 import (
 	"context"
 	"encoding/json"
-	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/life"
@@ -82,17 +81,10 @@ func (s *Service) checkPut(uid uint32, bucket, key string, value *starlingv1.Pay
 	if len(in.Value) > protocol.MaxStateValue {
 		return in, api.Errorf(api.BadRequest, "value has %d bytes with its content type; the maximum is %d", len(in.Value), protocol.MaxStateValue)
 	}
-	if isJSON(mediaType) && !json.Valid(data) { // each reader would get an error
+	if api.IsJSON(mediaType) && !json.Valid(data) { // each reader would get an error
 		return in, api.Errorf(api.BadRequest, "value has the content type %.40q, but is not valid JSON", mediaType)
 	}
 	return in, nil
-}
-
-// isJSON reports whether the client packages decode a value with this media type as JSON.
-func isJSON(mediaType string) bool {
-	name, _, _ := strings.Cut(strings.ToLower(mediaType), ";")
-	name = strings.TrimSpace(name)
-	return name == "application/json" || strings.HasSuffix(name, "+json")
 }
 
 func (s *Service) checkWrite(uid uint32, bucket, key string) (full string, err *api.Error) {

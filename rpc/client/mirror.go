@@ -9,6 +9,8 @@ import (
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 // Mirror is a copy of a bucket. Reading it needs no request. While there is no connection to the sidecar, it keeps the last entries. Its
@@ -130,10 +132,7 @@ func (m *Mirror) Changes(ctx context.Context) iter.Seq[string] {
 
 func (w *mirrorWatch) add(key string) {
 	w.changed[key] = struct{}{}
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
+	idle.Wake(w.ready)
 }
 
 // update applies the changes of an update. After a reconnection, the first updates have all entries.

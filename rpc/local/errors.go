@@ -96,8 +96,7 @@ func (s *Server) method(service, name string) (protoreflect.MethodDescriptor, *a
 type interceptor struct{ svc *rpc.Service }
 
 func (i interceptor) translate(err error) error {
-	var refused *api.Error
-	if i.svc != nil && errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*api.Error](err); ok && i.svc != nil {
 		_ = i.svc.Refused(refused) // the same error
 	}
 	return toConnect(err)

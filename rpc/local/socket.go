@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -91,10 +92,7 @@ func keepPrivate(_, _ string, c syscall.RawConn) error {
 
 // permissions returns the permissions of the socket.
 func (s *Socket) permissions() fs.FileMode {
-	if s.Mode == 0 {
-		return 0o666
-	}
-	return s.Mode
+	return cmp.Or(s.Mode, 0o666)
 }
 
 // makeDir creates the directory of the socket if it does not exist. All users can enter it, so that only the socket's

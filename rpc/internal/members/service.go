@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/quota"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -86,18 +87,10 @@ func (s *Service) Changed(changes []protocol.MemberChange) {
 		}
 	}
 	for w := range s.watchers {
-		wake(w.ready)
+		idle.Wake(w.ready)
 	}
-	wake(s.memberNews)
-	wake(s.voterNews)
-}
-
-// wake puts a value into a channel with the capacity 1, unless it has one.
-func wake(ready chan<- struct{}) {
-	select {
-	case ready <- struct{}{}:
-	default:
-	}
+	idle.Wake(s.memberNews)
+	idle.Wake(s.voterNews)
 }
 
 // NeighborUp records a link.

@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/buckets"
@@ -33,7 +34,7 @@ func (s *Service) NewWatcher(ctx context.Context) (*Watcher, *api.Error) {
 	}
 	w := &Watcher{svc: s, uid: uid, ready: make(chan struct{}, 1)}
 	s.watchers[w] = struct{}{}
-	wake(w.ready)
+	idle.Wake(w.ready)
 	return w, nil
 }
 
