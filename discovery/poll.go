@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/chance"
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 const (
@@ -42,10 +43,7 @@ func NewPoll(every, min, max time.Duration, query func(context.Context) Round) *
 
 // Refresh requests a query: now, or one second after the last one began. It does not block.
 func (p *Poll) Refresh() {
-	select {
-	case p.refresh <- struct{}{}:
-	default:
-	}
+	idle.Wake(p.refresh)
 }
 
 // Run queries the source until ctx ends, and returns nil.
@@ -86,21 +84,12 @@ func (p *Poll) interval(ttl time.Duration) time.Duration {
 
 // sleep waits for the given time. If a query is requested, it waits only until earliest. It returns false if ctx has ended.
 func (p *Poll) sleep(ctx context.Context, wait time.Duration, earliest time.Time) bool {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-timer.C:
+	case <-time.After(wait):
 		return true
 	case <-p.refresh:
 	}
-	gap := time.NewTimer(min(wait, time.Until(earliest)))
-	defer gap.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-gap.C:
-		return true
-	}
+	return idle.Sleep(ctx, min(wait, time.Until(earliest))) == nil
 }

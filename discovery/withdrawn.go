@@ -111,12 +111,7 @@ func (r *registry) has(l *listing, addr string) bool {
 func (r *registry) listsAllMembers(source int) bool {
 	listed := func(addrs []string) bool {
 		return slices.ContainsFunc(addrs, func(a string) bool {
-			for _, rec := range r.byAddr[a] {
-				if r.has(rec.by(source), a) {
-					return true
-				}
-			}
-			return false
+			return slices.ContainsFunc(r.byAddr[a], func(rec *record) bool { return r.has(rec.by(source), a) })
 		})
 	}
 	if s := r.sources[source]; s.selfOptional || !s.failingSince.IsZero() || !listed(r.cfg.SelfAddrs) {

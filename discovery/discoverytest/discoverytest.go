@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 // Harness is a strategy with a source that the tests control. The strategy should query the source at least every 100 ms, unless it
@@ -341,10 +342,7 @@ func (o *observer) stopWithin(limit time.Duration) {
 }
 
 func (o *observer) signal() {
-	select {
-	case o.changed <- struct{}{}:
-	default:
-	}
+	idle.Wake(o.changed)
 }
 
 // waitFor waits until ok returns true. It holds mu during the call.
@@ -352,8 +350,7 @@ func (o *observer) waitFor(what string, ok func() bool) {
 	o.t.Helper()
 	limit := time.NewTimer(waitMax)
 	defer limit.Stop()
-	again := time.NewTicker(200 * time.Millisecond)
-	defer again.Stop()
+	again := time.Tick(200 * time.Millisecond)
 	for {
 		o.mu.Lock()
 		done := ok()
@@ -366,7 +363,7 @@ func (o *observer) waitFor(what string, ok func() bool) {
 		}
 		select {
 		case <-o.changed:
-		case <-again.C:
+		case <-again:
 		case <-limit.C:
 			o.mu.Lock()
 			defer o.mu.Unlock()

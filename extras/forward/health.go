@@ -44,8 +44,7 @@ func awaitHealthy(ctx context.Context, check func(context.Context) error, health
 	since := began // of the present series of good checks
 	tooShort := fmt.Errorf("the timeout ended before it had passed its checks for %v", healthyFor)
 	problem := tooShort
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
+	tick := time.Tick(checkEvery)
 	for {
 		err := check(ctx)
 		switch {
@@ -59,7 +58,7 @@ func awaitHealthy(ctx context.Context, check func(context.Context) error, health
 		select {
 		case <-ctx.Done():
 			return problem
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

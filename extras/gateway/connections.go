@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 const (
@@ -82,10 +84,7 @@ func transportOf(c net.Conn) net.Conn {
 
 func (cs *connections) removeLocked(c net.Conn) {
 	cs.spare = slices.DeleteFunc(cs.spare, func(s spareConn) bool { return s.Conn == c })
-	select {
-	case cs.changed <- struct{}{}:
-	default:
-	}
+	idle.Wake(cs.changed)
 }
 
 // admit counts a request as open until release is called, which is nil if there are too many. If the gateway is

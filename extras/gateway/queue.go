@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/api"
 )
@@ -26,10 +27,7 @@ func (t *tally) add() (done func()) {
 // await returns when no request is counted, or when ctx ends.
 func (t *tally) await(ctx context.Context) {
 	for t.open.Load() > 0 && ctx.Err() == nil {
-		select {
-		case <-time.After(rpc.LookEvery):
-		case <-ctx.Done():
-		}
+		_ = idle.Sleep(ctx, rpc.LookEvery)
 	}
 }
 
@@ -60,10 +58,7 @@ func (b *burst) untilShared(now time.Time) time.Duration {
 // begun when ctx ends are reported as missed. Call it before the node refuses calls: a load balancer tries another
 // gateway after a refused connection, but passes the status 503 on to its client.
 func (g *Gateway) Finish(ctx context.Context) {
-	select {
-	case g.closing <- struct{}{}:
-	default:
-	}
+	idle.Wake(g.closing)
 	g.unfinished.await(ctx)
 	g.stop()
 	g.queued.await(context.WithoutCancel(ctx)) // they wait for nothing any more

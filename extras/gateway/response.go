@@ -14,12 +14,11 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/starlingmesh/starling/extras/forward"
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -117,7 +116,7 @@ func (w *response) refuse(r *refusal) {
 	}
 	w.begin(r.status)
 	if w.table {
-		fmt.Fprintln(w, "failed:", visible(r.err.Text)) //nolint:gosec // it is text/plain with nosniff
+		fmt.Fprintln(w, "failed:", human.Visible(r.err.Text)) //nolint:gosec // it is text/plain with nosniff
 		if w.followUp != "" {
 			fmt.Fprintln(w, "follow-up:", w.followUp) //nolint:gosec // the same
 		}
@@ -136,7 +135,7 @@ func (w *response) stream(v *starlingv1.NodeVerdict) {
 	}
 	if w.table {
 		forward.CutResponse(v)
-		fmt.Fprintln(w, visible(api.AlignResult(api.ResultRow(v))))
+		fmt.Fprintln(w, human.Visible(api.AlignResult(api.ResultRow(v))))
 	} else {
 		fmt.Fprint(w, `{"verdict":`)
 		w.writeResult(v)
@@ -183,7 +182,7 @@ func (w *response) writeTable(list []*starlingv1.NodeVerdict) {
 		forward.CutResponse(v)
 		row := api.ResultRow(v)
 		for i := range row {
-			row[i] = visible(row[i])
+			row[i] = human.Visible(row[i])
 		}
 		fmt.Fprintln(t, strings.Join(row, "\t"))
 	}
@@ -194,7 +193,7 @@ func (w *response) writeTable(list []*starlingv1.NodeVerdict) {
 func (w *response) summarize(r *results, o outcome) {
 	fmt.Fprintln(w)
 	for _, line := range api.DescribeCourse(r.GetSummary(), r.GetVerdicts()) {
-		fmt.Fprintln(w, visible(line))
+		fmt.Fprintln(w, human.Visible(line))
 	}
 	fmt.Fprintln(w, api.DescribeSummary(r.GetSummary()))
 	if stale := api.DescribeStale(r.GetSnapshot()); stale != "" {
@@ -204,7 +203,7 @@ func (w *response) summarize(r *results, o outcome) {
 		fmt.Fprintln(w, "dropped headers:", strings.Join(o.Dropped, ", "))
 	}
 	if o.Problem != "" {
-		fmt.Fprintln(w, "failed:", visible(o.Problem))
+		fmt.Fprintln(w, "failed:", human.Visible(o.Problem))
 	}
 }
 
@@ -268,14 +267,4 @@ func encode(m proto.Message) api.Encoded {
 		return api.Encoded{Text: append(problem, '}')}
 	}
 	return e
-}
-
-// visible replaces the characters with which a reply could change a terminal or the table.
-func visible(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
-			return utf8.RuneError
-		}
-		return r
-	}, text)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/api"
@@ -64,10 +65,7 @@ func (g *Gateway) awaitRoutes(r *http.Request, s *Settings, waitMax time.Duratio
 	ctx, cancel := context.WithTimeout(c.context(r), patience)
 	defer cancel()
 	for why != "" && ctx.Err() == nil && !g.isLeaving() {
-		select {
-		case <-time.After(rpc.LookEvery):
-		case <-ctx.Done():
-		}
+		_ = idle.Sleep(ctx, rpc.LookEvery)
 		method, _, _ = g.methodOf(path, s)
 		why = g.doubt(method, s)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/internal/base/rendezvous"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -122,9 +123,7 @@ func (m Mark) join(other Mark, count func(a, b int) int) Mark {
 		m.Verdict = other.Verdict
 		m.Problem = other.Problem
 	}
-	if other.Recovered.After(m.Recovered) {
-		m.Recovered = other.Recovered
-	}
+	m.Recovered = deadline.Later(m.Recovered, other.Recovered)
 	m.Callers = callers
 	m.Methods = union(m.Methods, other.Methods)
 	m.Methods = m.Methods[:min(len(m.Methods), namesMax)]

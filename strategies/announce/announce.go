@@ -21,6 +21,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/keyring"
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 const (
@@ -78,10 +79,7 @@ func New(cfg Config, self discovery.Sidecar, ring *keyring.Ring) (*Announce, err
 
 // Refresh reports all known nodes again. It does not block.
 func (a *Announce) Refresh() {
-	select {
-	case a.refresh <- struct{}{}:
-	default:
-	}
+	idle.Wake(a.refresh)
 }
 
 // Describe returns the settings of the source and the permissions that it needs.
@@ -143,8 +141,7 @@ func (a *Announce) Run(ctx context.Context, sink discovery.Sink) error {
 func (a *Announce) loop(ctx context.Context, conn network, sink discovery.Sink) {
 	r := &reporter{Announce: a, sink: sink, full: len(a.known) > 0}
 	r.health(&r.scanErr, conn.rescan())
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
+	tick := time.Tick(checkEvery)
 	announce := time.NewTimer(0)
 	defer announce.Stop()
 	report := time.NewTimer(a.cfg.Every + time.Second) // the first report of a command, see ready
@@ -160,7 +157,7 @@ func (a *Announce) loop(ctx context.Context, conn network, sink discovery.Sink) 
 				r.health(&r.sendErr, a.transmit(conn, msg))
 			}
 			announce.Reset(time.Until(a.core.deadline()))
-		case <-tick.C:
+		case <-tick:
 			r.health(&r.scanErr, conn.rescan())
 			r.health(&r.keysErr, a.reloadKeys())
 		case <-a.refresh:

@@ -27,6 +27,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/discovery/keyring"
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 // manyMembers is the number of members above which a warning about the traffic is logged.
@@ -93,7 +94,7 @@ func markOf(cluster string) string {
 
 // Refresh contacts other nodes now. If this node has stopped gossiping because of leave_after, it starts again. Refresh does not
 // block.
-func (g *Gossip) Refresh() { notify(g.refresh) }
+func (g *Gossip) Refresh() { idle.Wake(g.refresh) }
 
 // Describe returns the settings of the source and the permissions that it needs.
 func (g *Gossip) Describe() discovery.Description {
@@ -272,12 +273,4 @@ func (g *Gossip) advertise(ctx context.Context, bound netip.Addr, port uint16) (
 		}
 	}
 	return netip.AddrPort{}, discovery.Classed(discovery.Misconfigured, "cannot determine the address that other nodes should use for gossip; set advertise")
-}
-
-// notify sends to a channel of capacity 1, unless a value is waiting in it.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

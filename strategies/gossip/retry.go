@@ -18,14 +18,13 @@ const (
 func (s *session) retryUnanswered(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, startPhase)
 	defer cancel()
-	tick := time.NewTicker(retryEvery)
-	defer tick.Stop()
+	tick := time.Tick(retryEvery)
 	var answered sync.Map // by address; one behind NAT never becomes that of a live member
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		_, _ = s.resolve(ctx, joinGap) // keepJoining reports errors, and waits for slow names
 		tries := 0

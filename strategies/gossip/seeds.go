@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/serf/serf"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/restart"
 )
 
@@ -70,10 +71,8 @@ func (s *session) followSeeds(ctx context.Context) {
 	var former []netip.AddrPort // the seeds while one was alive
 	var until time.Time
 	for slices.ContainsFunc(s.cfg.Join, isName) {
-		select {
-		case <-ctx.Done():
+		if idle.Sleep(ctx, joinGap) != nil {
 			return
-		case <-time.After(joinGap):
 		}
 		if seeds := s.lastSeeds(); len(s.withoutLive(slices.Clone(seeds))) < len(seeds) {
 			former = seeds

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -233,10 +235,7 @@ func (t *transport) Shutdown() error {
 	t.cancel()
 	err := errors.Join(t.tcp.Close(), t.udp.Close())
 	t.mu.Lock()
-	open := make([]*stream, 0, len(t.open))
-	for s := range t.open {
-		open = append(open, s)
-	}
+	open := slices.Collect(maps.Keys(t.open))
 	t.mu.Unlock()
 	for _, s := range open {
 		_ = s.Close() // the library gets an error when it uses the connection

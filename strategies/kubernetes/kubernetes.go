@@ -7,6 +7,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/starlingmesh/starling/discovery"
 	"github.com/starlingmesh/starling/internal/base/disk"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/strategies/kubernetes/delegate"
 )
 
@@ -48,19 +50,14 @@ func New(cfg Config, relay discovery.Relay, log *slog.Logger) (*Kubernetes, erro
 // Refresh reports all known pods again. It sends no request to the API server, because the pods are up to date while they are
 // watched.
 func (k *Kubernetes) Refresh() {
-	select {
-	case k.refresh <- struct{}{}:
-	default:
-	}
+	idle.Wake(k.refresh)
 }
 
 // Describe returns the settings of the source and the permissions that it needs.
 func (k *Kubernetes) Describe() discovery.Description {
 	c := &k.cfg
 	where := strings.Join(c.Namespaces, " ")
-	if where == "" {
-		where = "that of the pod"
-	}
+	where = cmp.Or(where, "that of the pod")
 	return discovery.Description{
 		Config: map[string]string{
 			"resource": c.Resource, "services": strings.Join(c.Services, " "), "namespaces": where,

@@ -57,9 +57,8 @@ func (r *reporter) send(ctx context.Context, namespace int, u delegate.Update) {
 func (r *reporter) run(ctx context.Context) {
 	var resync, complete <-chan time.Time
 	if r.k.cfg.Resync > 0 {
-		ticker := time.NewTicker(r.k.cfg.Resync)
-		defer ticker.Stop()
-		resync = ticker.C
+		ticker := time.Tick(r.k.cfg.Resync)
+		resync = ticker
 	}
 	for {
 		select {
