@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -103,10 +104,7 @@ func profiles(cpu time.Duration) []debugSource {
 		if err := pprof.StartCPUProfile(&out); err != nil {
 			return nil, fmt.Errorf("start the profile: %w", err)
 		}
-		select {
-		case <-time.After(cpu):
-		case <-ctx.Done():
-		}
+		_ = idle.Sleep(ctx, cpu)
 		pprof.StopCPUProfile()
 		return out.Bytes(), nil
 	}})

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -98,19 +97,14 @@ func memberEvidence(m *protocol.Member, described *starlingv1.Member, roster *pr
 	e := &starlingv1.MemberEvidence{
 		Member: described, Version: uint32(m.Entry.Version), Since: timestamp(m.Since), Reason: m.Why, Heard: timestamp(m.Heard),
 	}
-	nameOf := func(id peer.ID) string {
-		if m := roster.Get(id); m != nil {
-			return m.Entry.Name
-		}
-		return id.Short()
-	}
 	for _, u := range roster.Unreached {
 		if u.ID == m.Entry.ID && len(u.By) > 0 {
-			e.Reason = fmt.Sprintf("%s cannot connect to its address; %s has opened the present connection itself", nameOf(u.By[0]), m.Entry.Name)
+			e.Reason = fmt.Sprintf("%s cannot connect to its address; %s has opened the present connection itself",
+				roster.NameOf(u.By[0]), m.Entry.Name)
 		}
 	}
 	for _, o := range m.Accused {
-		name := nameOf(o.Author)
+		name := roster.NameOf(o.Author)
 		if o.Accuse {
 			e.ReportedDownBy = append(e.ReportedDownBy, name)
 		} else {

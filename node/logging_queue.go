@@ -83,11 +83,9 @@ func (q *logQueue) add(line logLine) (empty <-chan struct{}) {
 }
 
 func (q *logQueue) await(empty <-chan struct{}, most time.Duration) {
-	limit := time.NewTimer(most)
-	defer limit.Stop()
 	select {
 	case <-empty:
-	case <-limit.C:
+	case <-time.After(most):
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		q.isBehind = q.empty != nil

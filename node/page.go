@@ -86,14 +86,12 @@ func asPing(poll page.Poll, members []*starlingv1.MemberEvidence, draining bool)
 		if !asked[v.GetNodeId()] {
 			continue
 		}
-		verdict := v.GetVerdict()
-		if verdict == "no_handler" { // the reply of a version without statistics
-			verdict = "replied"
-		}
-		if pinged.Summary.Asked++; verdict == "replied" {
+		if pinged.Summary.Asked++; v.GetVerdict() == "replied" {
 			pinged.Summary.Replied++
 		}
-		pinged.Verdicts = append(pinged.Verdicts, &starlingv1.NodeVerdict{Name: v.GetName(), Verdict: verdict, Reason: v.GetReason()})
+		pinged.Verdicts = append(pinged.Verdicts, &starlingv1.NodeVerdict{
+			Name: v.GetName(), Verdict: v.GetVerdict(), Reason: v.GetReason(),
+		})
 	}
 	return pinged
 }

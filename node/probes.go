@@ -101,8 +101,7 @@ const readyEvery = 10 * time.Millisecond
 
 // AwaitReady waits until the node is ready. If ctx ends first, the error names what the node waits for.
 func (n *Node) AwaitReady(ctx context.Context) error {
-	tick := time.NewTicker(readyEvery)
-	defer tick.Stop()
+	tick := time.Tick(readyEvery)
 	for {
 		err := n.Ready()
 		if err == nil {
@@ -111,7 +110,7 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the node is not ready: %w: %w", err, context.Cause(ctx))
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

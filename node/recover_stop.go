@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/extras/recovery"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/internal/base/userfile"
 )
@@ -28,10 +29,7 @@ func (r *recoverer) writeMarks(ctx context.Context) {
 	r.step() // it adopts the holds of lost callers
 	for ctx.Err() == nil && r.hasUnwritten() {
 		r.step()
-		select {
-		case <-time.After(lookEvery):
-		case <-ctx.Done():
-		}
+		_ = idle.Sleep(ctx, lookEvery)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/beat"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/node/health"
 )
@@ -17,10 +18,7 @@ const filesEvery = time.Second
 
 // Reload makes the running node read its configuration again. It does not wait for the result, which is logged.
 func (n *Node) Reload() {
-	select {
-	case n.reloads <- struct{}{}:
-	default:
-	}
+	idle.Wake(n.reloads)
 }
 
 // followConfig reloads the configuration after Reload, and when one of its files has changed, until ctx ends.

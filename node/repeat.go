@@ -58,12 +58,11 @@ func (r *recoverer) repeat(ctx context.Context, request *recovery.Request, open 
 			}
 		})
 	}
-	moments := time.NewTicker(rpc.SlowAfter)
-	defer moments.Stop()
+	moments := time.Tick(rpc.SlowAfter)
 	results := r.send(ctx, request, open)
 	for {
 		select {
-		case <-moments.C:
+		case <-moments:
 			r.start(ctx, r.callsFor(next)...)
 			next = nil
 		case result, isRunning := <-results:

@@ -16,10 +16,9 @@ func (c *Config) StartsDespite(p Problem) bool {
 		return true // a route reads its files for each connection
 	}
 	for i, source := range c.Discovery.Sources {
-		if p.Key != fmt.Sprintf("discovery.sources[%d]", i) {
-			continue
+		if p.Key == fmt.Sprintf("discovery.sources[%d]", i) {
+			return c.createWithoutKey(source) == nil
 		}
-		return c.createWithoutKey(source) == nil
 	}
 	return false
 }

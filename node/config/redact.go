@@ -23,18 +23,14 @@ func writeRedacted(b *strings.Builder, section reflect.Value, indent string) {
 		case f.Type.Kind() == reflect.Struct:
 			fmt.Fprintf(b, "%s%s:\n", indent, name)
 			writeRedacted(b, value, indent+"  ")
-		case f.Type == reflect.TypeFor[[]Source]():
+		case f.Type == reflect.TypeFor[[]Source](), f.Type == reflect.TypeFor[[]Route]() && value.Len() > 0:
 			fmt.Fprintf(b, "%s%s:\n", indent, name)
 			for i := range value.Len() {
 				fmt.Fprintf(b, "%s  -\n", indent)
 				writeRedacted(b, value.Index(i), indent+"    ")
-				writeRedacted(b, value.Index(i).FieldByName("Options").Elem().Elem(), indent+"    ")
-			}
-		case f.Type == reflect.TypeFor[[]Route]() && value.Len() > 0:
-			fmt.Fprintf(b, "%s%s:\n", indent, name)
-			for i := range value.Len() {
-				fmt.Fprintf(b, "%s  -\n", indent)
-				writeRedacted(b, value.Index(i), indent+"    ")
+				if options := value.Index(i).FieldByName("Options"); options.IsValid() {
+					writeRedacted(b, options.Elem().Elem(), indent+"    ")
+				}
 			}
 		default:
 			shown := value.Interface() // a Secret hides itself

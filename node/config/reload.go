@@ -12,9 +12,9 @@ import (
 func NeedRestart(running, next Config) []string {
 	var keys []string
 	before, after := reflect.ValueOf(reloaded(running, next)), reflect.ValueOf(next)
-	for i := range before.NumField() {
-		if !reflect.DeepEqual(before.Field(i).Interface(), after.Field(i).Interface()) {
-			keys = append(keys, before.Type().Field(i).Tag.Get("yaml"))
+	for f, value := range before.Fields() {
+		if !reflect.DeepEqual(value.Interface(), after.FieldByIndex(f.Index).Interface()) {
+			keys = append(keys, f.Tag.Get("yaml"))
 		}
 	}
 	return keys

@@ -13,18 +13,12 @@ import (
 type object = map[string]any
 
 // Schema returns the JSON schema of the configuration file, for editors and CI.
-func Schema() []byte { return encodeSchema(fileSchema()) }
-
-func fileSchema() object {
+func Schema() []byte {
 	s := structSchema(reflect.TypeFor[Config](), nil)
 	s["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	s["title"] = "Starling"
 	s["description"] = syntax
 	s["required"] = []string{"cluster"}
-	return s
-}
-
-func encodeSchema(s object) []byte {
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		panic(err) // maps, slices and strings only

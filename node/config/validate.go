@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -28,8 +29,8 @@ func (c *Config) Validate(file string) error {
 	if c.Cluster == "" {
 		v.add("cluster", "required; choose a name that no other cluster uses")
 	}
-	v.text("cluster", c.Cluster, protocol.MaxName)
-	v.text("name", c.Name, protocol.MaxName)
+	v.text("cluster", c.Cluster)
+	v.text("name", c.Name)
 	v.entry(c)
 	v.stateGroups(c)
 	v.address("listen", c.Listen, true)
@@ -84,7 +85,7 @@ func (d *Discovery) validate(v *validation) {
 // CheckCluster returns an error if name cannot be the name of a cluster. An empty name is allowed: the user sets it later.
 func CheckCluster(name string) error {
 	var v validation
-	v.text("the name", name, protocol.MaxName)
+	v.text("the name", name)
 	if len(v.problems) == 0 {
 		return nil
 	}
@@ -92,12 +93,7 @@ func CheckCluster(name string) error {
 }
 
 // Label returns the name of the source, which defaults to its kind.
-func (s Source) Label() string {
-	if s.Name != "" {
-		return s.Name
-	}
-	return s.Kind
-}
+func (s Source) Label() string { return cmp.Or(s.Name, s.Kind) }
 
 // NodeName returns the configured name, which defaults to the host name.
 func (c *Config) NodeName() (string, error) {
@@ -167,9 +163,9 @@ func (v *validation) notGreater(key string, size Size, limitKey string, limit Si
 	}
 }
 
-func (v *validation) text(key, s string, most int) {
-	if len(s) > most {
-		v.add(key, "has %d bytes; the limit is %d", len(s), most)
+func (v *validation) text(key, s string) {
+	if len(s) > protocol.MaxName {
+		v.add(key, "has %d bytes; the limit is %d", len(s), protocol.MaxName)
 	}
 	if strings.ContainsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }) {
 		v.add(key, "%q contains spaces or invisible characters", s)

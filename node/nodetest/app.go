@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -78,10 +79,8 @@ func sleep(ctx context.Context, r *client.Request) (client.Payload, error) {
 	if err != nil {
 		return client.Payload{}, err
 	}
-	select {
-	case <-ctx.Done():
-		return client.Payload{}, ctx.Err()
-	case <-time.After(d):
-		return r.Payload, nil
+	if err := idle.Sleep(ctx, d); err != nil {
+		return client.Payload{}, err
 	}
+	return r.Payload, nil
 }

@@ -19,9 +19,7 @@ func Seed(t *testing.T) uint64 {
 	if err != nil {
 		t.Fatalf("%s is %q, want a number", seedVariable, text)
 	}
-	if seed == 0 {
-		seed = 1 + rand.Uint64N(1e9)
-	}
+	seed = cmp.Or(seed, 1+rand.Uint64N(1e9))
 	t.Logf("repeat with %s=%d", seedVariable, seed)
 	return seed
 }

@@ -2,6 +2,7 @@ package page
 
 import (
 	"encoding/json"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -223,11 +224,7 @@ func (r *Recorder) grow(c *call, bytes int) {
 		case len(r.ended[1]) > 0:
 			r.drop(&r.ended[1])
 		default:
-			for ref, running := range r.running {
-				if running == c {
-					delete(r.running, ref)
-				}
-			}
+			maps.DeleteFunc(r.running, func(_ uint64, running *call) bool { return running == c })
 			r.skip(c)
 			return
 		}

@@ -167,14 +167,13 @@ func (p *Page) serve(ctx context.Context, o *opening) error {
 
 // askUntilUnused asks all members for their statistics while a browser shows the page. It returns when the page is to be closed.
 func (p *Page) askUntilUnused(ctx context.Context, o *opening) {
-	tick := time.NewTicker(askEvery)
-	defer tick.Stop()
+	tick := time.Tick(askEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-o.viewed:
-		case <-tick.C:
+		case <-tick:
 		}
 		if viewers, unused := o.use(); unused {
 			p.log.Info("page closed, because no browser showed it for a while; `starling page` opens it again")

@@ -186,7 +186,7 @@ func downFinding(members []*starlingv1.MemberEvidence, now time.Time) health.Fin
 	case 1:
 		f.Saw = f.Nodes[0] + " is down: " + reason
 	default:
-		f.Saw = fmt.Sprintf("%d members are down: %s", len(f.Nodes), shorten(f.Nodes))
+		f.Saw = fmt.Sprintf("%d members are down: %s", len(f.Nodes), human.List(f.Nodes, namesMax))
 	}
 	f.Fix = "check the machine and the log of the node, and start its sidecar again; if the node was removed, " +
 		"run `starling forget NODE`"
@@ -211,7 +211,7 @@ func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Fin
 			check = "other" // so the number of problems has a limit, whatever the nodes reply
 		}
 		findings = append(findings, health.Finding{
-			Name: check, What: whatOthers, Saw: shorten(names[p]) + ": " + p,
+			Name: check, What: whatOthers, Saw: human.List(names[p], namesMax) + ": " + p,
 			Fix: "run `starling check` on the node, and read its log",
 		})
 	}
@@ -233,13 +233,5 @@ func disconnectNote(nodes map[string]*health.NodeSample, self string) []health.F
 		return nil
 	}
 	slices.Sort(texts)
-	return []health.Finding{health.DisconnectNote(shorten(texts))}
-}
-
-// shorten returns the first names, and how many more there are.
-func shorten(names []string) string {
-	if more := len(names) - namesMax; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesMax], ", "), more)
-	}
-	return strings.Join(names, ", ")
+	return []health.Finding{health.DisconnectNote(human.List(texts, namesMax))}
 }

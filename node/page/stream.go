@@ -6,6 +6,8 @@ import (
 	"maps"
 	"net/http"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 // stream sends the state to a browser, and then what changes, as server-sent events.
@@ -14,8 +16,7 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request, o *opening) {
 	defer o.join(-1)
 	w.Header().Set("Content-Type", "text/event-stream")
 	client := http.NewResponseController(w)
-	tick := time.NewTicker(refreshEvery)
-	defer tick.Stop()
+	tick := time.Tick(refreshEvery)
 	var sent state
 	for {
 		now, err := p.look(r.Context(), o)
@@ -36,7 +37,7 @@ func (p *Page) stream(w http.ResponseWriter, r *http.Request, o *opening) {
 		select {
 		case <-r.Context().Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }
@@ -47,10 +48,7 @@ func (o *opening) join(n int) {
 	o.viewers += n
 	o.last = time.Now()
 	o.mu.Unlock()
-	select {
-	case o.viewed <- struct{}{}:
-	default:
-	}
+	idle.Wake(o.viewed)
 }
 
 // look returns the present state. All browsers share it.

@@ -23,6 +23,7 @@ import (
 	"cmp"
 	"context"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"strings"
 
@@ -154,9 +155,7 @@ func (t *Tracer) start(s *rpc.Step, parent trace.SpanContext, name string, optio
 // make a call fail.
 func replace(meta []protocol.Tag, c trace.SpanContext) []protocol.Tag {
 	pairs := propagation.MapCarrier{}
-	for _, m := range meta {
-		pairs[m.Key] = m.Value
-	}
+	maps.Copy(pairs, protocol.TagMap(meta))
 	propagation.TraceContext{}.Inject(trace.ContextWithSpanContext(context.Background(), c), pairs)
 	if len(pairs) > protocol.MaxMeta || len(pairs["tracestate"]) > protocol.MaxValue {
 		return meta
