@@ -120,13 +120,10 @@ func loadConfig(file string) (config.Config, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return cfg, fmt.Errorf("%w; specify a configuration file with -c FILE, or create one with `starling config init --cluster NAME > FILE`", err)
 	}
-	if err != nil && !config.IsProblem(err) {
-		return cfg, err
-	}
-	if err != nil {
+	if config.IsProblem(err) {
 		return cfg, term.Exit{Code: term.Usage, Err: err}
 	}
-	return cfg, nil
+	return cfg, err
 }
 
 func newConfigExplain() *cobra.Command {

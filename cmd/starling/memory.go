@@ -56,13 +56,12 @@ func (m *memoryUse) apply() {
 
 // follow applies changes of the limit until ctx ends.
 func (m *memoryUse) follow(ctx context.Context, log *slog.Logger) {
-	tick := time.NewTicker(memoryEvery)
-	defer tick.Stop()
+	tick := time.Tick(memoryEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		if limit := m.read(); limit != m.limit {
 			m.limit = limit

@@ -151,12 +151,7 @@ func itemOf(list *yaml.Node, key, value string) *yaml.Node {
 }
 
 func indexOf(list *yaml.Node, key, value string) int {
-	for i, item := range items(list) {
-		if word(item, key) == value {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(items(list), func(item *yaml.Node) bool { return word(item, key) == value })
 }
 
 // same reports whether two values are equal. The order of keys does not matter.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -52,9 +53,7 @@ func (b *Node) connect(ctx context.Context) error {
 	}
 	status, err := b.client.Status(ctx)
 	for err != nil && context.Cause(ctx) == nil { // a client that was connected to the previous process needs a moment to reconnect
-		select {
-		case <-ctx.Done():
-		case <-time.After(20 * time.Millisecond):
+		if idle.Sleep(ctx, 20*time.Millisecond) == nil {
 			status, err = b.client.Status(ctx)
 		}
 	}

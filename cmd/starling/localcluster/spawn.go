@@ -78,8 +78,7 @@ func (p *process) signal(sig syscall.Signal) {
 // awaitStopped waits until all threads of the process have stopped after SIGSTOP. For some milliseconds after kill(2), the
 // process can still respond. Without /proc, it returns at once.
 func (p *process) awaitStopped() {
-	ticks := time.NewTicker(time.Millisecond)
-	defer ticks.Stop()
+	ticks := time.Tick(time.Millisecond)
 	for range 1000 {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.pid)) // the pattern is valid
 		running := slices.ContainsFunc(threads, func(name string) bool {
@@ -89,6 +88,6 @@ func (p *process) awaitStopped() {
 		if !running {
 			return
 		}
-		<-ticks.C
+		<-ticks
 	}
 }

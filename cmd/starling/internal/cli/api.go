@@ -84,8 +84,8 @@ func explain(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	var failed *connect.Error
-	if !errors.As(err, &failed) {
+	failed, ok := errors.AsType[*connect.Error](err)
+	if !ok {
 		return err
 	}
 	err = errors.New(failed.Message())
@@ -165,15 +165,13 @@ func findAdmin(ctx context.Context, admin, socket string) (starlingv1connect.Adm
 }
 
 func findAdminSocket(ctx context.Context, admin, socket string) (string, error) {
+	admin = cmp.Or(admin, os.Getenv(envAdminSocket))
 	if admin == "" {
-		admin = os.Getenv(envAdminSocket)
-	}
-	if admin == "" {
-		found, err := client.FindSocket(ctx, socket)
+		sidecar, err := Find(ctx, socket)
 		if err != nil {
-			return "", term.Exit{Code: term.NoAgent, Err: err}
+			return "", err
 		}
-		admin = filepath.Join(filepath.Dir(found), "admin.sock")
+		admin = filepath.Join(filepath.Dir(sidecar.Socket), "admin.sock")
 	}
 	_, err := client.FindSocket(ctx, admin)
 	switch {

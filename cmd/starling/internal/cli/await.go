@@ -12,6 +12,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -31,7 +32,7 @@ The exit code is 1 if the timeout expires first.`,
 		Args:    cobra.MaximumNArgs(1),
 	}
 	r := &starlingv1.AwaitPeersRequest{Select: &starlingv1.Selector{}}
-	socket := c.Flags().String("socket", "", socketHelp)
+	socket := SocketFlag(c)
 	selectorFlags(c, r.Select)
 	var timeout string
 	term.DurationFlag(c, &timeout, "timeout", "30s", "how long to wait")
@@ -107,10 +108,8 @@ func awaitMembers(
 		if p.GetSatisfied() || (len(unknown) > 0 && time.Until(end) <= 0) {
 			return p, unknown, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil, nil, ctx.Err()
-		case <-time.After(min(time.Until(end), unknownInterval)):
+		if err := idle.Sleep(ctx, min(time.Until(end), unknownInterval)); err != nil {
+			return nil, nil, err
 		}
 	}
 }

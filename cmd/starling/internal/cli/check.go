@@ -16,6 +16,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -59,10 +60,8 @@ func Check(version string, checkSources func(ctx context.Context, file string) (
 		end := time.Now().Add(*wait)
 		findings, err := check()
 		for time.Now().Before(end) && mayPassLater(findings, err) {
-			select {
-			case <-c.Context().Done():
-				return c.Context().Err()
-			case <-time.After(time.Second):
+			if err := idle.Sleep(c.Context(), time.Second); err != nil {
+				return err
 			}
 			findings, err = check()
 		}
@@ -111,7 +110,7 @@ func checkNode(ctx context.Context, sidecar API, version string, expect uint32) 
 	if err != nil {
 		return nil, err
 	}
-	ping := &starlingv1.MulticallRequest{Method: pingMethod, Timeout: "3s"}
+	ping := &starlingv1.MulticallRequest{Method: api.PingMethod, Timeout: "3s"}
 	if s.GetPhase() == "starting" { // a call to all members would wait, and the findings have the reason
 		ping.Targets = &starlingv1.Selector{Nodes: []string{s.GetSelf().GetNodeId()}}
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"archive/tar"
+	"cmp"
 	"compress/gzip"
 	"fmt"
 	"io"
@@ -27,10 +28,7 @@ func packArchive(w io.Writer, name, version string, at time.Time, files []*starl
 			return fmt.Errorf("write the archive: %w", err)
 		}
 	}
-	if err := archive.Close(); err != nil {
-		return fmt.Errorf("write the archive: %w", err)
-	}
-	if err := compressed.Close(); err != nil {
+	if err := cmp.Or(archive.Close(), compressed.Close()); err != nil {
 		return fmt.Errorf("write the archive: %w", err)
 	}
 	return nil

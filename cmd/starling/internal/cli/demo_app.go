@@ -9,6 +9,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -57,10 +58,8 @@ func sleep(ctx context.Context, r *client.Request) (client.Payload, error) {
 	if err != nil {
 		return client.Payload{}, &client.AppError{Code: "bad_duration", Message: err.Error()}
 	}
-	select {
-	case <-ctx.Done():
-		return client.Payload{}, ctx.Err()
-	case <-time.After(d):
-		return client.Text("slept " + d.String()), nil
+	if err := idle.Sleep(ctx, d); err != nil {
+		return client.Payload{}, err
 	}
+	return client.Text("slept " + d.String()), nil
 }

@@ -49,9 +49,8 @@ func (d *demo) missing(ctx context.Context, caller *localcluster.Node) error {
 	if err := d.writeList(addresses); err != nil {
 		return err
 	}
-	ticks := time.NewTicker(applicationsInterval)
-	defer ticks.Stop()
-	for isListed := false; !isListed; <-ticks.C {
+	ticks := time.Tick(applicationsInterval)
+	for isListed := false; !isListed; <-ticks {
 		members, err := Connect(caller.Socket()).ListMembers(ctx, &starlingv1.ListMembersRequest{})
 		if err != nil {
 			return err

@@ -69,9 +69,8 @@ func (s *demoSite) awaitPurge(ctx context.Context, name string) error {
 
 // awaitFinding waits until a check of a sidecar has a result with some text, and returns that result.
 func awaitFinding(ctx context.Context, sidecar API, text string) (string, error) {
-	ticks := time.NewTicker(applicationsInterval)
-	defer ticks.Stop()
-	for ; ; <-ticks.C {
+	ticks := time.Tick(applicationsInterval)
+	for ; ; <-ticks {
 		status, err := sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{})
 		if err != nil {
 			return "", err

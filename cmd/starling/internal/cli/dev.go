@@ -16,6 +16,7 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -72,10 +73,7 @@ Commands on standard input:
 		if *output == "json" {
 			d.json, d.w = d.w, io.Discard
 		}
-		err = d.run(c.Context(), c.InOrStdin())
-		if c.Context().Err() != nil {
-			err = nil // Ctrl-C is the normal end
-		}
+		err = unlessEnded(c.Context(), d.run(c.Context(), c.InOrStdin()))
 		return errors.Join(err, f.Close())
 	}
 	return c
@@ -87,10 +85,8 @@ func SuggestDev(ctx context.Context, w io.Writer) {
 	if socket == "" {
 		return
 	}
-	if strings.ContainsAny(socket, " \t!\"#$&'()*;<>?[\\]`{|}~") {
-		socket = "'" + strings.ReplaceAll(socket, "'", `'\''`) + "'"
-	}
-	term.Fprintf(w, "`starling dev` is running. To use its cluster, enter:\n  export STARLING_SOCKET=%s\n", socket)
+	term.Fprintf(w, "`starling dev` is running. To use its cluster, enter:\n  export STARLING_SOCKET=%s\n",
+		human.ShellWord(socket))
 }
 
 type dev struct {

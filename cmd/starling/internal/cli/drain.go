@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
-	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -72,11 +71,11 @@ With --terminating, a node with routes always waits for the full duration.`,
 		if *wait <= 0 {
 			return nil
 		}
-		socket, err := client.FindSocket(c.Context(), c.Flag("socket").Value.String())
+		sidecar, err := Find(c.Context(), c.Flag("socket").Value.String())
 		if err != nil {
-			return term.Exit{Code: term.NoAgent, Err: err}
+			return err
 		}
-		return awaitDisconnected(c.Context(), c.OutOrStdout(), Connect(socket), *wait, r.GetTerminating())
+		return awaitDisconnected(c.Context(), c.OutOrStdout(), sidecar, *wait, r.GetTerminating())
 	}
 	return c
 }
@@ -86,8 +85,7 @@ const applicationsInterval = 100 * time.Millisecond
 
 // awaitDisconnected waits until no application is connected. A timeout is not an error, because the applications will be stopped anyway.
 func awaitDisconnected(ctx context.Context, w io.Writer, sidecar API, timeout time.Duration, terminates bool) error {
-	ticks := time.NewTicker(applicationsInterval)
-	defer ticks.Stop()
+	ticks := time.Tick(applicationsInterval)
 	for expired := time.After(timeout); ; {
 		s, err := sidecar.GetStatus(ctx, &starlingv1.GetStatusRequest{})
 		if err != nil {
@@ -107,7 +105,7 @@ func awaitDisconnected(ctx context.Context, w io.Writer, sidecar API, timeout ti
 		case <-expired:
 			term.Fprintf(w, "timeout after %v: applications are still connected\n", timeout)
 			return nil
-		case <-ticks.C:
+		case <-ticks:
 		}
 	}
 }

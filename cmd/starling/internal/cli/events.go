@@ -45,18 +45,12 @@ have been missed. With -o json, it prints one JSON object per line.`,
 		if !known {
 			return term.Usagef("--when-slow must be wait or skip, not %q", *whenSlow)
 		}
-		var err error
-		if *topic != "" {
-			noteWildcard(c.ErrOrStderr(), *topic)
-			opts = append([]client.SubscribeOption{client.Patience(*patience)}, opts...)
-			err = p.messages(c.Context(), *socket, *topic, opts)
-		} else {
-			err = p.changes(c.Context(), *socket)
+		if *topic == "" {
+			return unlessEnded(c.Context(), p.changes(c.Context(), *socket))
 		}
-		if c.Context().Err() != nil {
-			err = nil // Ctrl-C is the normal end
-		}
-		return err
+		noteWildcard(c.ErrOrStderr(), *topic)
+		opts = append([]client.SubscribeOption{client.Patience(*patience)}, opts...)
+		return unlessEnded(c.Context(), p.messages(c.Context(), *socket, *topic, opts))
 	}
 	return c
 }
@@ -179,8 +173,7 @@ func dial(ctx context.Context, o client.Options) (*client.Client, error) {
 
 // dialError adds the exit code to an error of client.Dial.
 func dialError(err error) error {
-	var rejected *client.Error
-	if errors.As(err, &rejected) || errors.Is(err, context.Canceled) {
+	if _, isRejected := errors.AsType[*client.Error](err); isRejected || errors.Is(err, context.Canceled) {
 		return err
 	}
 	return term.Exit{Code: term.NoAgent, Err: err}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -40,10 +41,7 @@ func checkKeys(replies []*starlingv1.NodeVerdict) *starlingv1.Finding {
 		}
 	}
 	slices.SortFunc(keys, func(a, b *keyHolders) int {
-		if len(a.uses) != len(b.uses) {
-			return len(b.uses) - len(a.uses)
-		}
-		return strings.Compare(a.fingerprint, b.fingerprint)
+		return cmp.Or(len(b.uses)-len(a.uses), strings.Compare(a.fingerprint, b.fingerprint))
 	})
 	f := &starlingv1.Finding{Ok: true, What: "all members accept each other's key"}
 	var saw []string

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -128,9 +129,7 @@ func warnOfRisk(ctx context.Context, socket string, w io.Writer) {
 			term.Fprintf(w, "warning: both sides of a partition can have a leader in spite of --majority: %s\n", risk)
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if idle.Sleep(ctx, pause) != nil {
 			return
 		}
 	}

@@ -59,12 +59,11 @@ func (j *job) stop() {
 			_ = j.guard.Wait()
 		}()
 	}
-	poll := time.NewTicker(10 * time.Millisecond) // the kernel reports only the end of children
-	defer poll.Stop()
+	poll := time.Tick(10 * time.Millisecond) // the kernel reports only the end of children
 	late := time.After(stopTime)
 	for exists := j.signal(syscall.SIGTERM); exists; exists = j.signal(0) {
 		select {
-		case <-poll.C:
+		case <-poll:
 			j.reap()
 		case <-late:
 			j.signal(syscall.SIGKILL)

@@ -8,11 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/rpc/api"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
-
-// pingMethod is a built-in method to which the sidecars themselves reply.
-const pingMethod = "starling.ping"
 
 // Ping is `starling ping`.
 func Ping() *cobra.Command {
@@ -22,7 +20,7 @@ func Ping() *cobra.Command {
 		Long:    "Sends a request to every sidecar, or to the given nodes, and prints one result for each. The sidecars\nreply themselves, so it works without applications. The exit code is 0 if every node replied, 3 if\nsome did, and 4 if none did.",
 		Example: "  starling ping\n  starling ping cart-0 cart-1 --count 5",
 	}
-	r := &starlingv1.MulticallRequest{Method: pingMethod}
+	r := &starlingv1.MulticallRequest{Method: api.PingMethod}
 	connect := socketFlag(c)
 	term.DurationFlag(c, &r.Timeout, "timeout", "2s", "how long to wait for the replies to one round of pings")
 	count := c.Flags().Int("count", 1, "`number` of rounds; the first one that fails decides the exit code")
@@ -34,8 +32,7 @@ func Ping() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		ticks := time.NewTicker(max(*every, time.Millisecond))
-		defer ticks.Stop()
+		ticks := time.Tick(max(*every, time.Millisecond))
 		var code error
 		for round := 1; ; round++ {
 			response, err := sidecar.Multicall(c.Context(), r)
@@ -50,7 +47,7 @@ func Ping() *cobra.Command {
 			select {
 			case <-c.Context().Done():
 				return c.Context().Err()
-			case <-ticks.C:
+			case <-ticks:
 			}
 		}
 	}

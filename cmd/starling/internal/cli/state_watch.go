@@ -4,6 +4,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -20,10 +21,7 @@ func stateWatch() *cobra.Command {
 	}
 	socket, output := SocketFlag(c), term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r := &starlingv1.WatchEntriesRequest{Bucket: args[0]}
-		if len(args) > 1 {
-			r.Prefix = args[1]
-		}
+		r := &starlingv1.WatchEntriesRequest{Bucket: args[0], Prefix: strings.Join(args[1:], "")}
 		open := func(sidecar API) (*connect.ServerStreamForClient[starlingv1.WatchEntriesResponse], error) {
 			return sidecar.WatchEntries(c.Context(), r)
 		}

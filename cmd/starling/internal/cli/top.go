@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -121,10 +123,8 @@ func (t *topTable) print(ctx context.Context, w io.Writer, format string) error 
 	if _, err := t.Ask(ctx); err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(t.interval):
+	if err := idle.Sleep(ctx, t.interval); err != nil {
+		return err
 	}
 	s, err := t.Ask(ctx)
 	if err != nil {
@@ -247,5 +247,5 @@ func (t *topTable) status(help string, width int) []string {
 	if t.err == nil {
 		return []string{term.Cut(help, width)}
 	}
-	return term.Wrap("no new data: "+term.Visible(t.err.Error()), width)
+	return term.Wrap("no new data: "+human.Visible(t.err.Error()), width)
 }

@@ -26,7 +26,7 @@ func topSummary(s *health.Sample) string {
 	for _, v := range slices.SortedFunc(maps.Keys(s.Versions), health.CompareVersions) {
 		versions = append(versions, fmt.Sprintf("%s (%d nodes)", short(v), s.Versions[v]))
 	}
-	return term.Visible(text + "; versions: " + strings.Join(versions, ", "))
+	return human.Visible(text + "; versions: " + strings.Join(versions, ", "))
 }
 
 // sampleTable returns one row for each node. Text of other nodes can have any content, so that it is shortened here and escaped by Table.
@@ -63,7 +63,7 @@ func screenRows(s *health.Sample, width int, colored bool) (head string, rows []
 		}
 		fitting.Nodes[i].Problems = nil
 		fitting.Nodes[i].Disconnected = ""
-		problems := term.Visible(strings.Join(s.Nodes[i].Remarks(), ", "))
+		problems := human.Visible(strings.Join(s.Nodes[i].Remarks(), ", "))
 		for _, part := range term.Wrap(problems, width-len(indent)) {
 			rows[i] = append(rows[i], indent+part)
 		}

@@ -9,6 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/starlingmesh/starling/internal/base/human"
 )
 
 // This file finds causes of failed calls that no sidecar can see. They are notes, because Starling itself works.
@@ -29,7 +31,8 @@ func (n *namespace) applicationNotes(pods []*corev1.Pod) (notes []*finding) {
 	}
 	for _, why := range slices.Sorted(maps.Keys(names)) {
 		notes = append(notes, &finding{
-			Ok: true, What: "every application runs", Saw: listNames(names[why]) + ": " + why + ", so calls can fail",
+			Ok: true, What: "every application runs",
+			Saw: human.List(names[why], namedMax) + ": " + why + ", so calls can fail",
 			Fix: commands[why] + n.flags(),
 		})
 	}

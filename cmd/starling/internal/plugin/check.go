@@ -14,6 +14,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/node/health"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -53,10 +54,8 @@ that a quota refuses. Only -o json lists the consequences of a dead node. The ex
 			if time.Now().After(end) || !slices.ContainsFunc(findings, func(f *finding) bool { return !f.GetOk() }) {
 				return cli.PrintFindings(c.OutOrStdout(), *output, findings, *expect)
 			}
-			select {
-			case <-c.Context().Done():
-				return c.Context().Err()
-			case <-time.After(2 * time.Second):
+			if err := idle.Sleep(c.Context(), 2*time.Second); err != nil {
+				return err
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/inject"
 	"github.com/starlingmesh/starling/cmd/starling/internal/cli"
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/idle"
 )
 
 // A workload is a Deployment, a StatefulSet or a DaemonSet. These replace their pods when their template changes.
@@ -173,10 +174,8 @@ func (n *namespace) awaitRollouts(ctx context.Context, workloads []workload, end
 		if time.Now().After(end) {
 			return fmt.Errorf("%s is changed, but its pods are not ready; run `kubectl starling check%s`", w, n.flags())
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Second):
+		if err := idle.Sleep(ctx, time.Second); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/node/health"
 )
 
@@ -100,7 +101,7 @@ func (n *namespace) withholdForce(ctx context.Context, findings []*finding, aske
 		}
 		absent = slices.DeleteFunc(absent, func(name string) bool { return slices.Contains(alive, name) })
 		if names := namedIn(strings.Join(absent, " "), listed); len(names) > 0 {
-			f.Fix = "Kubernetes still lists " + listNames(names) + ", which this sidecar does not reach; " +
+			f.Fix = "Kubernetes still lists " + human.List(names, namedMax) + ", which this sidecar does not reach; " +
 				"repair their nodes or the network, or delete a node whose machine is gone for good"
 		}
 	}

@@ -1,6 +1,7 @@
 package term
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,9 +69,7 @@ func unknownCommand(parent *cobra.Command, typed string) error {
 			meant = c.Name()
 		}
 	}
-	if meant == "" {
-		meant = Similar(typed, names)
-	}
+	meant = cmp.Or(meant, Similar(typed, names))
 	if meant == "" {
 		return fmt.Errorf("unknown command %q for %q", typed, parent.CommandPath())
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/starlingmesh/starling/internal/base/human"
 )
 
 // Table is a table for people. It uses colors only on a terminal.
@@ -44,10 +46,10 @@ func (t *Table) Row(values ...any) {
 	cells := make([]Cell, 0, len(values))
 	for _, v := range values {
 		if c, ok := v.(Cell); ok {
-			cells = append(cells, Cell{Visible(c.Text), c.Color})
+			cells = append(cells, Cell{human.Visible(c.Text), c.Color})
 			continue
 		}
-		cells = append(cells, Cell{Text: Visible(fmt.Sprint(v))})
+		cells = append(cells, Cell{Text: human.Visible(fmt.Sprint(v))})
 	}
 	t.rows = append(t.rows, cells)
 }
@@ -56,7 +58,7 @@ func (t *Table) Row(values ...any) {
 func (t *Table) Len() int { return len(t.rows) }
 
 // Note adds a line of text that does not change the width of the columns.
-func (t *Table) Note(text string) { t.rows = append(t.rows, []Cell{{Text: Visible(text)}}) }
+func (t *Table) Note(text string) { t.rows = append(t.rows, []Cell{{Text: human.Visible(text)}}) }
 
 // Write prints the table.
 func (t *Table) Write(w io.Writer) {

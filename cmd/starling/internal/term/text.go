@@ -4,30 +4,18 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/starlingmesh/starling/internal/base/human"
 )
 
 // Text from other machines and applications can have any content. A control character in it could move the cursor of the terminal, change
 // its colors or its title, or reverse the direction of the text. The functions in this file replace such characters.
 
-// hidden reports whether a character can change how a terminal shows other text.
-func hidden(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
-
-// Visible replaces all control characters.
-func Visible(text string) string {
-	return strings.Map(func(r rune) rune {
-		if hidden(r) {
-			return utf8.RuneError
-		}
-		return r
-	}, text)
-}
-
 // Lines replaces all control characters except tabs and the ends of lines.
 func Lines(text string) string {
 	return strings.Map(func(r rune) rune {
-		if hidden(r) && r != '\n' && r != '\t' {
+		if human.IsControl(r) && r != '\n' && r != '\t' {
 			return utf8.RuneError
 		}
 		return r
@@ -40,7 +28,7 @@ func Fprintf(w io.Writer, format string, args ...any) {
 	for i, a := range args {
 		switch a := a.(type) {
 		case string:
-			safe[i] = Visible(a)
+			safe[i] = human.Visible(a)
 		case error:
 			safe[i] = Lines(a.Error())
 		default:
@@ -54,7 +42,7 @@ func Fprintf(w io.Writer, format string, args ...any) {
 func escapeJSON(text []byte) []byte {
 	out := make([]byte, 0, len(text))
 	for _, r := range string(text) {
-		if r >= utf8.RuneSelf && hidden(r) || r == 0x7f {
+		if r >= utf8.RuneSelf && human.IsControl(r) || r == 0x7f {
 			out = fmt.Appendf(out, `\u%04x`, r)
 		} else {
 			out = utf8.AppendRune(out, r)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/starlingmesh/starling/internal/base/human"
 )
 
 const hostile = "a\x1b]0;title\x07\u009b2J\u202eb\nc"
@@ -24,7 +26,7 @@ func TestEscapedJSONHasTheSameValue(t *testing.T) {
 		t.Fatal(err)
 	}
 	escaped := escapeJSON(text)
-	if strings.ContainsFunc(string(escaped), hidden) {
+	if strings.ContainsFunc(string(escaped), human.IsControl) {
 		t.Errorf("control characters remain: %q", escaped)
 	}
 	var got []string
