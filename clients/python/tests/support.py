@@ -116,6 +116,8 @@ class Programs:
         # If a script has started the tests in the background, they and their children ignore SIGINT.
         head = "import asyncio, os, signal, sys, threading, time, starlingmesh, starlingmesh.aio\n"
         head += "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
+        # print() writes each argument on its own, so another thread could log into the middle of its line.
+        head += "sys.stdout.reconfigure(line_buffering=True, write_through=False)\n"
         return self.python("-c", head + textwrap.dedent(code), *arguments)
 
 
