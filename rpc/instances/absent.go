@@ -19,10 +19,7 @@ func (t *Table) noteAbsent(now time.Time) {
 			t.absent = append(t.absent, i)
 		}
 	}
-	if len(t.absent) > 0 {
-		holders := protocol.HoldersOf(t.Roster)
-		t.absent = slices.DeleteFunc(t.absent, func(i *Instance) bool { return holders.HasReplaced(i.Member) })
-	}
+	t.absent = slices.DeleteFunc(t.absent, func(i *Instance) bool { return t.holders().HasReplaced(i.Member) })
 	for _, m := range t.former {
 		if t.byName[m.Entry.Name] == nil {
 			t.absent = append(t.absent, t.instanceOf(m))

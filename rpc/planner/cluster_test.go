@@ -200,6 +200,9 @@ func (w *cluster) happen(event, name string) {
 	case "appear": // its sidecar has run for a second before the caller learns of it
 		w.join(name, time.Second, true)
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
+	case "take-over":
+		w.join(name+"2", 0, false)
+		w.change(w.process(name+"2"), func(m *protocol.Member) { m.Entry.Addrs = []string{addressOf(name)} })
 	case "unseen":
 		w.join(name, 0, false)
 		w.process(name).isUnseen = true
