@@ -32,16 +32,16 @@ type composeService struct {
 
 	GroupAdd    []string `yaml:"group_add"`
 	NetworkMode string   `yaml:"network_mode"`
+	DependsOn   []string `yaml:"depends_on"`
 
-	Networks  map[string]struct{ Aliases []string }
-	DependsOn map[string]struct{ Restart bool } `yaml:"depends_on"`
+	Networks map[string]struct{ Aliases []string }
 }
 
 // A composeRecipe is the manual's recipe with a sidecar container.
 type composeRecipe struct {
-	config       string // starling.yaml
-	app, sidecar composeService
-	volumes      map[string]any
+	config            string // starling.yaml
+	net, app, sidecar composeService
+	volumes           map[string]any
 }
 
 func readComposeRecipe(t *testing.T) composeRecipe {
@@ -59,7 +59,8 @@ func readComposeRecipe(t *testing.T) composeRecipe {
 		t.Fatal(err)
 	}
 	return composeRecipe{
-		config: string(found[1]), app: file.Services["cart1"], sidecar: file.Services["starling1"], volumes: file.Volumes,
+		config: string(found[1]), volumes: file.Volumes,
+		net: file.Services["net1"], app: file.Services["cart1"], sidecar: file.Services["starling1"],
 	}
 }
 
@@ -81,12 +82,15 @@ func TestTheContainersOfTheComposeRecipeShareASocketAndANetwork(t *testing.T) {
 	if _, isDeclared := r.volumes[volume]; !isDeclared || r.app.mountedAt(sockets) != volume {
 		t.Errorf("the containers do not share a declared volume at %s", sockets)
 	}
-	if r.sidecar.NetworkMode != "service:cart1" || !r.sidecar.DependsOn["cart1"].Restart {
-		t.Error("the sidecar must share the application's network, and restart with it")
+	if r.sidecar.NetworkMode != "service:net1" || r.app.NetworkMode != "service:net1" {
+		t.Error("the containers must share a network that outlasts both")
+	}
+	if !slices.Contains(r.app.DependsOn, "starling1") {
+		t.Error("the application must stop before its sidecar")
 	}
 	isQueried := func(alias string) bool { return strings.Contains(r.config, "names: ["+alias+".]") }
-	if aliases := r.app.Networks["default"].Aliases; !slices.ContainsFunc(aliases, isQueried) {
-		t.Errorf("discovery queries none of the application's aliases %q", aliases)
+	if aliases := r.net.Networks["default"].Aliases; !slices.ContainsFunc(aliases, isQueried) {
+		t.Errorf("discovery queries none of the aliases %q", aliases)
 	}
 	version, err := os.ReadFile("../../VERSION")
 	if err != nil {
