@@ -112,6 +112,9 @@ func (t *step) reachOf(targets *protocol.Selector) func(*instances.Instance) boo
 // letPass ends the waits of an abcast for the members that a later one reaches.
 func (t *step) letPass(c *Call) {
 	p := c.plan
+	for n, selected := range p.open {
+		p.open[n] = t.followAddress(c, selected)
+	}
 	if p.phase == selecting || slices.ContainsFunc(p.open, t.isPassedNow) {
 		t.advance(c)
 	}

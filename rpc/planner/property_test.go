@@ -51,6 +51,10 @@ func (d *driver) randomLine(t *rapid.T) string {
 		return pick(changes)
 	case kind == 2:
 		return pick(listings) + " " + name
+	case kind == 3 && p != nil && !p.member.TakesPart() && d.process(name+"2") == nil:
+		return "take-over " + name
+	case d.process(name+"2") != nil && d.process(name+"2").member.TakesPart(): // it has the address
+		return pick([]string{"serve", pick(behaviors)}) + " " + name + "2"
 	case p == nil || !p.member.TakesPart():
 		return pick(arrivals) + " " + name
 	default:
@@ -70,7 +74,7 @@ func TestEachNameHasOneResultAndOneRoundBeforeTheDeadline(t *testing.T) {
 		}
 		d.pass(time.Hour)
 		for _, c := range d.calls {
-			if wrong := c.check(); wrong != "" {
+			if wrong := d.check(c); wrong != "" {
 				rt.Fatalf("call #%d: %s\n%s", c.Ref, wrong, &d.log)
 			}
 		}
@@ -86,7 +90,7 @@ func TestEachNameHasOneResultAndOneRoundBeforeTheDeadline(t *testing.T) {
 }
 
 // check returns the promise that a call has broken, or an empty string.
-func (c *story) check() string {
+func (d *driver) check(c *story) string {
 	if !c.HasPlan() {
 		return ""
 	}
@@ -110,7 +114,8 @@ func (c *story) check() string {
 	}
 	for _, selected := range c.plan.selected {
 		isCertain := selected.Member != nil && !c.plan.restarts[selected.Name] && !selected.IsMissing(c.endedAt)
-		if isCertain && !c.wasRefused && c.results[selected.Name] != 1 {
+		sharesAddress := d.process(selected.Name[:1]+"2") != nil // the call may have followed it to the other name
+		if isCertain && !sharesAddress && !c.wasRefused && c.results[selected.Name] != 1 {
 			return selected.Name + " has no result"
 		}
 	}
