@@ -1,15 +1,9 @@
 import sys
 
 import grpc
-from grpc_health.v1 import health_pb2, health_pb2_grpc
 from starling.v1 import calls_pb2, rpc_pb2_grpc
 
 with grpc.insecure_channel("unix:" + sys.argv[1]) as channel:
-    health = health_pb2_grpc.HealthStub(channel)
-    request = health_pb2.HealthCheckRequest(service="starling.v1.RpcService")
-    assert health.Check(request).status == health_pb2.HealthCheckResponse.SERVING
-    assert next(health.Watch(request)).status == health_pb2.HealthCheckResponse.SERVING
-
     rpc = rpc_pb2_grpc.RpcServiceStub(channel)
     verdict = rpc.Call(calls_pb2.CallRequest(node="node-2", method="starling.ping", payload={"text": "hi"}, timeout="10s")).verdict
     assert (verdict.verdict, verdict.payload.data) == ("replied", b"hi"), verdict

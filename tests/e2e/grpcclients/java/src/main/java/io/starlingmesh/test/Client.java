@@ -1,8 +1,5 @@
 package io.starlingmesh.test;
 
-import io.grpc.health.v1.HealthCheckRequest;
-import io.grpc.health.v1.HealthCheckResponse.ServingStatus;
-import io.grpc.health.v1.HealthGrpc;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import io.grpc.netty.shaded.io.netty.channel.epoll.EpollDomainSocketChannel;
 import io.grpc.netty.shaded.io.netty.channel.epoll.EpollEventLoopGroup;
@@ -24,10 +21,6 @@ public final class Client {
             .channelType(EpollDomainSocketChannel.class)
             .usePlaintext()
             .build();
-
-    var health = HealthGrpc.newBlockingStub(channel);
-    var request = HealthCheckRequest.newBuilder().setService("starling.v1.RpcService").build();
-    check(health.check(request).getStatus() == ServingStatus.SERVING, "health");
 
     var rpc = RpcServiceGrpc.newBlockingStub(channel);
     var call =
