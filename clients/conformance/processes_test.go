@@ -130,6 +130,10 @@ func (d *driver) see(want map[string]any) error {
 
 // count compares the number of observations with the content since the last one that see has returned.
 func (d *driver) count(number string, content map[string]any) error {
+	// The response of another driver may have overtaken what this one has printed.
+	if err := check(d.send("sync", nil), nil); err != nil {
+		return err
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	found := 0

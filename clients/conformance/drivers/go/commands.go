@@ -31,6 +31,8 @@ func (d *driver) do(ctx context.Context, c *command) (object, error) {
 		return nil, nil
 	case "start":
 		return d.start(ctx, c)
+	case "sync":
+		return nil, nil
 	case "release":
 		d.release()
 		return nil, nil

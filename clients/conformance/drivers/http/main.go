@@ -91,6 +91,8 @@ func failure(ctx context.Context, err error) object {
 func (d *driver) do(ctx context.Context, c object) (object, error) {
 	text := func(name string) string { value, _ := c[name].(string); return value }
 	switch text("do") {
+	case "sync":
+		return nil, nil
 	case "handle":
 		d.server.methods[text("method")] = c
 		switch text("applications") {

@@ -41,6 +41,7 @@ const commands = {
   },
   close: ({ timeout, abrupt }) => app?.close({ timeout: abrupt ? 0 : timeout }),
   release,
+  sync() {},
   call: async ({ method, ...options }, value) => result(await app.call(method, value, options)),
   multicall: async ({ method, ...options }, value) => results(await app.multicall(method, value, options)),
   async total({ method, ...options }) {

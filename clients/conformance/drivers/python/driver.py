@@ -108,6 +108,9 @@ class Driver:
     async def close(self, abrupt: bool = False, **options: float) -> None:
         await self.app.close(**({"timeout": 0} if abrupt else options))
 
+    async def sync(self) -> None:
+        """Only the response matters."""
+
     async def release(self) -> None:
         GATE.set()
 
