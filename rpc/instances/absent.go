@@ -43,14 +43,14 @@ func (t *Table) mayServe(now time.Time, i *Instance) bool {
 		return i.State(now) != Terminating
 	}
 	isOmitted := i.source() == withdrawn || (!i.IsListed() && t.List.IsWhole && t.List.HasEntries())
-	return !isOmitted && t.leavesApplication(i.Name)
+	return !isOmitted && t.LeavesApplication(i.Member)
 }
 
-// leavesApplication reports whether an application still served when a sidecar stopped. A sidecar that the application
+// LeavesApplication reports whether an application still served when a sidecar stopped. A sidecar that the application
 // has never reached knows nothing about it, so the last one that had methods or saw the end decides.
-func (t *Table) leavesApplication(name string) bool {
+func (t *Table) LeavesApplication(last *protocol.Member) bool {
 	var witness *protocol.Member
-	for _, m := range t.Processes(name) {
+	for _, m := range t.upTo(last) {
 		isLater := witness == nil || m.Entry.Started > witness.Entry.Started
 		if isLater && (len(m.Entry.Handlers) > 0 || hasEnded(m.Entry)) {
 			witness = m
@@ -70,14 +70,14 @@ func (t *Table) HasNeverServed(i *Instance) bool {
 }
 
 // leftOutFrom returns when calls begin to leave out an absent instance. Until then, they report it or wait for it.
-func (i *Instance) leftOutFrom() time.Time {
+func (t *Table) leftOutFrom(i *Instance) time.Time {
 	switch m := i.Member; {
-	case m == nil:
-		return time.Time{}
-	case m.Status == protocol.StatusLeft:
+	case m != nil && m.Status != protocol.StatusLeft:
+		return m.Since.Add(protocol.RecentlyDown)
+	case t.isExpected[m]:
 		return m.Since.Add(restart.Return)
 	default:
-		return m.Since.Add(protocol.RecentlyDown)
+		return time.Time{}
 	}
 }
 

@@ -55,7 +55,7 @@ func (t *Table) LeftOut(now time.Time, s *Selector) (l LeftOut) {
 	matches := t.Matcher(now, s)
 	for _, i := range t.absent {
 		switch {
-		case now.Before(i.leftOutFrom()), deadline.Due(now, t.expiry(i)), s.Require.expects(now, i), !matches(i):
+		case now.Before(t.leftOutFrom(i)), deadline.Due(now, t.expiry(i)), s.Require.expects(now, i), !matches(i):
 		case s.Require == RequireServing && t.HasNeverServed(i): // that rule also excuses such a member while it lives
 		case t.List.IsAddressless(i.Name):
 			l.Addressless = append(l.Addressless, i.Name)
@@ -85,7 +85,7 @@ func (t *Table) Unselected(now time.Time, s *Selector) (names []string) {
 // nextChange returns when the time alone changes a result of LeftOut, or zero.
 func (t *Table) nextChange(now time.Time) (next time.Time) {
 	for _, i := range t.absent {
-		for _, at := range []time.Time{i.leftOutFrom(), t.expiry(i)} {
+		for _, at := range []time.Time{t.leftOutFrom(i), t.expiry(i)} {
 			if at.After(now) {
 				next = deadline.Earliest(next, at)
 			}

@@ -12,13 +12,13 @@ import (
 // A new sidecar joins before its applications have reconnected, and publishes none of their methods and groups until
 // then. Those of its predecessor stand in for them, or else a call would skip a running instance and report success.
 
-// notePredecessors gives each sidecar that has just started the last process that had its name.
+// notePredecessors gives each sidecar that has just started the last process that it continues.
 func (t *Table) notePredecessors(now time.Time, members []*protocol.Member) {
 	for _, m := range members {
 		if m.Unique || m.Doubtful {
 			continue
 		}
-		i := t.instanceOf(m)
+		i := t.heirOf(m)
 		if m.Entry.Started >= i.Member.Entry.Started || !i.Member.TakesPart() {
 			continue
 		}

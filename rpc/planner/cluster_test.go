@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -56,7 +57,8 @@ func (w *cluster) process(name string) *process {
 
 func (w *cluster) byID(id peer.ID) *process { return w.processes[id[0]-1] }
 
-func addressOf(name string) string { return name + ":1" }
+// addressOf gives b, b2 and b22 the same address.
+func addressOf(name string) string { return strings.TrimRight(name, "2") + ":1" }
 
 // join adds a process that has started some time ago.
 func (w *cluster) join(name string, age time.Duration, serves bool) {
@@ -202,7 +204,6 @@ func (w *cluster) happen(event, name string) {
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
 	case "take-over":
 		w.join(name+"2", 0, false)
-		w.change(w.process(name+"2"), func(m *protocol.Member) { m.Entry.Addrs = []string{addressOf(name)} })
 	case "unseen":
 		w.join(name, 0, false)
 		w.process(name).isUnseen = true

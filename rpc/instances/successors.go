@@ -1,0 +1,63 @@
+package instances
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A container that is made again has a new name, and often its old address. The application beside it can be the same
+// one, so an address continues an instance just as a name does.
+
+// TakenOver returns the instance whose sidecar has joined with another name at the address of a selected one, or nil.
+// Its application can be the same one, unless it is a pod. The result counts as missing, like a selected instance that
+// has joined since.
+func (t *Table) TakenOver(selected *Instance) *Instance {
+	m := t.Current(selected).Member
+	if m == nil || m.TakesPart() || selected.isPod() {
+		return nil
+	}
+	successor := t.holders().SuccessorOf(m)
+	if successor == nil || successor.Doubtful || t.byName[successor.Entry.Name].isPod() {
+		return nil
+	}
+	return &Instance{Name: successor.Entry.Name, Member: successor, isAwaited: true}
+}
+
+// heirOf returns the instance that continues a member: the one with its name, unless the member has announced its return
+// and another one has taken over.
+func (t *Table) heirOf(m *protocol.Member) *Instance {
+	i := t.instanceOf(m)
+	if !announcesReturn(m.Entry) {
+		return i
+	}
+	if next := t.TakenOver(i); next != nil {
+		return t.byName[next.Name]
+	}
+	return i
+}
+
+// upTo returns the sidecars whose application m may have: those with its name, and the replaced ones at its address.
+func (t *Table) upTo(m *protocol.Member) []*protocol.Member {
+	return slices.Concat(t.Processes(m.Entry.Name), t.replaced()[cmp.Or(t.holders().SuccessorOf(m), m)])
+}
+
+// from returns the sidecars that may have the application of m: those with its name, and the one that has replaced it.
+func (t *Table) from(m *protocol.Member) []*protocol.Member {
+	line := slices.Clip(t.Processes(m.Entry.Name))
+	if successor := t.holders().SuccessorOf(m); successor != nil {
+		line = append(line, successor)
+	}
+	return line
+}
+
+func (t *Table) findReplaced() map[*protocol.Member][]*protocol.Member {
+	replaced := map[*protocol.Member][]*protocol.Member{}
+	for _, m := range slices.Concat(t.Roster.Members, t.former) {
+		if successor := t.holders().SuccessorOf(m); successor != nil {
+			replaced[successor] = append(replaced[successor], m)
+		}
+	}
+	return replaced
+}
