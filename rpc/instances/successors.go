@@ -10,6 +10,17 @@ import (
 // A container that is made again has a new name, and often its old address. The application beside it can be the same
 // one, so an address continues an instance just as a name does.
 
+// successorOf returns the sidecar that has the address of one that has ended, or nil. One that has brought its name from
+// another address continues that instance instead.
+func (t *Table) successorOf(m *protocol.Member) *protocol.Member {
+	next := t.holders().SuccessorOf(m)
+	isElsewhere := func(o *protocol.Member) bool { return !slices.Equal(o.Entry.Addrs, next.Entry.Addrs) }
+	if next == nil || next.Doubtful || slices.ContainsFunc(t.Processes(next.Entry.Name), isElsewhere) {
+		return nil
+	}
+	return next
+}
+
 // TakenOver returns the instance whose sidecar has joined with another name at the address of a selected one, or nil.
 // Its application can be the same one, unless it is a pod. The result counts as missing, like a selected instance that
 // has joined since.
@@ -18,8 +29,8 @@ func (t *Table) TakenOver(selected *Instance) *Instance {
 	if m == nil || m.TakesPart() || selected.isPod() {
 		return nil
 	}
-	successor := t.holders().SuccessorOf(m)
-	if successor == nil || successor.Doubtful || t.byName[successor.Entry.Name].isPod() {
+	successor := t.successorOf(m)
+	if successor == nil || t.byName[successor.Entry.Name].isPod() {
 		return nil
 	}
 	return &Instance{Name: successor.Entry.Name, Member: successor, isAwaited: true}
@@ -40,13 +51,13 @@ func (t *Table) heirOf(m *protocol.Member) *Instance {
 
 // upTo returns the sidecars whose application m may have: those with its name, and the replaced ones at its address.
 func (t *Table) upTo(m *protocol.Member) []*protocol.Member {
-	return slices.Concat(t.Processes(m.Entry.Name), t.replaced()[cmp.Or(t.holders().SuccessorOf(m), m)])
+	return slices.Concat(t.Processes(m.Entry.Name), t.replaced()[cmp.Or(t.successorOf(m), m)])
 }
 
 // from returns the sidecars that may have the application of m: those with its name, and the one that has replaced it.
 func (t *Table) from(m *protocol.Member) []*protocol.Member {
 	line := slices.Clip(t.Processes(m.Entry.Name))
-	if successor := t.holders().SuccessorOf(m); successor != nil {
+	if successor := t.successorOf(m); successor != nil {
 		line = append(line, successor)
 	}
 	return line
@@ -54,8 +65,8 @@ func (t *Table) from(m *protocol.Member) []*protocol.Member {
 
 func (t *Table) findReplaced() map[*protocol.Member][]*protocol.Member {
 	replaced := map[*protocol.Member][]*protocol.Member{}
-	for _, m := range slices.Concat(t.Roster.Members, t.former) {
-		if successor := t.holders().SuccessorOf(m); successor != nil {
+	for _, m := range t.Roster.Members {
+		if successor := t.successorOf(m); successor != nil {
 			replaced[successor] = append(replaced[successor], m)
 		}
 	}

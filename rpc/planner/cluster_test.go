@@ -204,6 +204,10 @@ func (w *cluster) happen(event, name string) {
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
 	case "take-over":
 		w.join(name+"2", 0, false)
+	case "move":
+		name, other, _ := strings.Cut(name, "@")
+		w.join(name, 0, false)
+		w.change(w.process(name), func(m *protocol.Member) { m.Entry.Addrs = []string{addressOf(other)} })
 	case "unseen":
 		w.join(name, 0, false)
 		w.process(name).isUnseen = true
