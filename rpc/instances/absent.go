@@ -49,6 +49,9 @@ func (t *Table) mayServe(now time.Time, i *Instance) bool {
 // LeavesApplication reports whether an application still served when a sidecar stopped. A sidecar that the application
 // has never reached knows nothing about it, so the last one that had methods or saw the end decides.
 func (t *Table) LeavesApplication(last *protocol.Member) bool {
+	if hasEnded(last.Entry) || (last.TakesPart() && !Leaves(last.Entry)) { // only its last entry shows the end
+		return false
+	}
 	var witness *protocol.Member
 	for _, m := range t.upTo(last) {
 		isLater := witness == nil || m.Entry.Started > witness.Entry.Started
