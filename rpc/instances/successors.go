@@ -7,7 +7,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// A container that is made again has a new name, and often its old address. The application beside it can be the same
+// A container that is made again has a new name, and often its old address. Its application can be the same
 // one, so an address continues an instance just as a name does.
 
 // successorOf returns the sidecar that has the address of one that has ended, or nil. One that has brought its name from
