@@ -7,11 +7,11 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// A container that is made again has a new name, and often its old address. Its application can be the same
-// one, so an address continues an instance just as a name does.
+// A container that is made again has a new name, and often its old address. Its application can be the same one, so
+// an address continues an instance just as a name does.
 
-// successorOf returns the sidecar that has the address of one that has ended, or nil. One that has brought its name from
-// another address continues that instance instead.
+// successorOf returns the sidecar that has the address of one that has ended, or nil. One that has brought its name
+// from another address continues that instance instead.
 func (t *Table) successorOf(m *protocol.Member) *protocol.Member {
 	next := t.holders().SuccessorOf(m)
 	isElsewhere := func(o *protocol.Member) bool { return !slices.Equal(o.Entry.Addrs, next.Entry.Addrs) }
@@ -36,8 +36,8 @@ func (t *Table) TakenOver(selected *Instance) *Instance {
 	return &Instance{Name: successor.Entry.Name, Member: successor, isAwaited: true}
 }
 
-// heirOf returns the instance that continues a member: the one with its name, unless the member has announced its return
-// and another one has taken over.
+// heirOf returns the instance that continues a member: the one with its name, unless the member has announced its
+// return and another one has taken over.
 func (t *Table) heirOf(m *protocol.Member) *Instance {
 	i := t.instanceOf(m)
 	if !announcesReturn(m.Entry) {
