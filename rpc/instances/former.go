@@ -58,7 +58,7 @@ func (t *Table) Serving(now time.Time) (note []Former) {
 func (f *Former) LeftAt(at time.Time) *protocol.Member {
 	return &protocol.Member{Status: protocol.StatusLeft, Since: at, Entry: &protocol.Entry{
 		ID: f.ID, Name: f.Name, Started: f.Started, Addrs: f.Addrs, Zone: f.Zone, Tags: protocol.TagList(f.Tags),
-		Handlers: f.Methods, Groups: append(slices.Clip(f.Groups), ReturnsGroup), Left: true,
+		Handlers: f.Methods, Groups: append(slices.Clip(f.Groups), protocol.ReturnsGroup), Left: true,
 	}}
 }
 

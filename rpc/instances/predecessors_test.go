@@ -46,7 +46,7 @@ func TestOnlyTheLastPredecessorShowsThatAnApplicationMayStillServe(t *testing.T)
 	}
 
 	expect(t, "it served", wasServed(stopped(3, "b", "m")), true)
-	expect(t, "its instance had ended", wasServed(inGroup(EndedGroup, stopped(3, "b", "m"))), false)
+	expect(t, "its instance had ended", wasServed(inGroup(protocol.EndedGroup, stopped(3, "b", "m"))), false)
 	expect(t, "only an earlier one served", wasServed(stopped(3, "b", "m"), stopped(4, "b")), false)
 	expect(t, "the earlier one is listed later", wasServed(stopped(3, "b", "m"), stopped(2, "b")), true)
 }

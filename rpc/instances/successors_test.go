@@ -1,6 +1,10 @@
 package instances
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
 
 func TestOnlyASidecarThatMayHaveTheApplicationTakesOverAnAddress(t *testing.T) {
 	for situation, c := range map[string]struct {
@@ -14,7 +18,7 @@ func TestOnlyASidecarThatMayHaveTheApplicationTakesOverAnAddress(t *testing.T) {
 			records{pod(2, "cart-0", Serving)}, members{advertising(alive(3, "cart-0"), addr(2))}, false,
 		},
 	} {
-		old := inGroup(ReturnsGroup, stopped(2, "b", "m"))
+		old := inGroup(protocol.ReturnsGroup, stopped(2, "b", "m"))
 		table := tableWith(c.list, append(c.successor, old)...)
 
 		next := table.TakenOver(&Instance{Name: "b", Member: old})
@@ -24,8 +28,8 @@ func TestOnlyASidecarThatMayHaveTheApplicationTakesOverAnAddress(t *testing.T) {
 }
 
 func TestAnInstanceThatHasEndedStaysSoWhenItsAddressIsUsedAgain(t *testing.T) {
-	ended := inGroup(EndedGroup, stopped(2, "b", "m"))
-	restarted := inGroup(ReturnsGroup, advertising(stopped(3, "c", "m"), addr(2)))
+	ended := inGroup(protocol.EndedGroup, stopped(2, "b", "m"))
+	restarted := inGroup(protocol.ReturnsGroup, advertising(stopped(3, "c", "m"), addr(2)))
 	table := tableWith(nil, ended, restarted, advertising(alive(4, "d"), addr(2)))
 
 	expect(t, "the application of b", table.LeavesApplication(ended), false)

@@ -1,28 +1,24 @@
 package once
 
-import (
-	"slices"
-
-	"github.com/starlingmesh/starling/overlay/protocol"
-)
+import "github.com/starlingmesh/starling/overlay/protocol"
 
 const (
 	whyLeaving  = protocol.WordsLeaving + " the cluster"
-	whyExited   = whyLeaving + protocol.WordsExited
 	whyDraining = protocol.WordsDraining + " and accepts no new calls"
 )
 
 var codes = map[string]string{
-	whyLeaving: protocol.CodeLeaving, whyExited: protocol.CodeLeaving, whyDraining: protocol.CodeDraining,
+	whyDraining:                          protocol.CodeDraining,
+	whyLeaving:                           protocol.CodeLeaving,
+	whyLeaving + protocol.WordsExited:    protocol.CodeLeaving,
+	whyLeaving + protocol.WordsStillRuns: protocol.CodeLeaving,
 }
 
 // Unwilling returns why a node accepts no new calls, or "". Some calls are also for nodes that are draining.
 func Unwilling(self *protocol.Entry, leaving, evenDraining bool) string {
 	switch {
-	case leaving && slices.Contains(self.Groups, protocol.ExitedGroup):
-		return whyExited
 	case leaving:
-		return whyLeaving
+		return whyLeaving + protocol.WordsOfStop(self.Groups)
 	case self.Draining && !evenDraining:
 		return whyDraining
 	}

@@ -1,18 +1,23 @@
 package once
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
 // Callers read the code, or the beginning of the reason.
-func TestARefusalStatesAnExitOnlyAtItsEnd(t *testing.T) {
+func TestARefusalStatesTheFateOfTheApplicationOnlyAtItsEnd(t *testing.T) {
 	for group, want := range map[string]string{
-		"starling.forward::ended":  "the node is leaving the cluster",
-		"starling.forward::exited": "the node is leaving the cluster; its application has exited",
+		"starling.forward::ended":    "the node is leaving the cluster",
+		"starling.forward::exited":   "the node is leaving the cluster; its application has exited",
+		"starling.forward::returns":  "the node is leaving the cluster; its application still runs",
+		"starling.forward::restarts": "the node is leaving the cluster; its application still runs",
+
+		"starling.forward::restarts starling.forward::ended": "the node is leaving the cluster",
 	} {
-		self := &protocol.Entry{Groups: []string{group}}
+		self := &protocol.Entry{Groups: strings.Fields(group)}
 
 		got := Rejected(Unwilling(self, true, true))
 
