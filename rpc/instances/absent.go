@@ -42,8 +42,12 @@ func (t *Table) mayServe(now time.Time, i *Instance) bool {
 	if i.notice(now, "") != leaving {
 		return i.State(now) != Terminating
 	}
-	isOmitted := i.source() == withdrawn || (!i.IsListed() && t.List.IsWhole && t.List.HasEntries())
-	return !isOmitted && t.LeavesApplication(i.Member)
+	return !t.Omits(i) && t.LeavesApplication(i.Member)
+}
+
+// Omits reports whether a complete list lacks an instance.
+func (t *Table) Omits(i *Instance) bool {
+	return i.source() == withdrawn || (!i.IsListed() && t.List.IsWhole && t.List.HasEntries())
 }
 
 // LeavesApplication reports whether an application still served when a sidecar stopped. A sidecar that the application
@@ -53,7 +57,7 @@ func (t *Table) LeavesApplication(last *protocol.Member) bool {
 		return false
 	}
 	var witness *protocol.Member
-	for _, m := range t.upTo(last) {
+	for _, m := range slices.Insert(t.upTo(last), 0, last) { // the table can have an older entry of last
 		isLater := witness == nil || m.Entry.Started > witness.Entry.Started
 		if isLater && (len(m.Entry.Handlers) > 0 || hasEnded(m.Entry)) {
 			witness = m
