@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"connectrpc.com/connect/v2"
+
 	"github.com/starlingmesh/starling/internal/testing/socketdir"
 )
 
@@ -83,7 +85,12 @@ func TestAllTracestateHeadersArePassedOn(t *testing.T) {
 		"a=1,b=2,c=3": {"a=1", "b=2,c=3"}, "a=1," + long: {"a=1", long, "c=3"}, "a=1": {"a=1", long + "x"}, "": {long + "too long"},
 	} {
 		var metadata map[string]string
-		addTraceContext(&metadata, http.Header{"Traceparent": {"00-1"}, "Tracestate": headers})
+		header := &connect.Header{}
+		header.Set("Traceparent", "00-1")
+		for _, value := range headers {
+			header.Add("Tracestate", value)
+		}
+		addTraceContext(&metadata, header)
 		if got := metadata["tracestate"]; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

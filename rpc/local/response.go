@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
 
 	"github.com/starlingmesh/starling/rpc/api"
 )
@@ -52,20 +52,16 @@ type bypassed struct{}
 
 // bypassCodec gives a unary message in JSON directly to its response. Package connect would need the whole text in one
 // buffer. For the largest calls that is a third of the memory limit, allocated faster than the runtime can make room.
-func bypassCodec(ctx context.Context, r connect.AnyRequest, out connect.AnyResponse) (connect.AnyResponse, error) {
-	w, hasResponse := ctx.Value(responseKey{}).(*response)
-	isJSON := r.HTTPMethod() == http.MethodPost && r.Header().Get("Content-Type") == "application/json"
-	if !hasResponse || !isJSON {
-		return out, nil
-	}
-	m, err := message(out.Any())
+func bypassCodec(ctx context.Context, v any) (*bypassed, error) {
+	m, err := message(v)
 	if err != nil {
 		return nil, err
 	}
 	encoded, err := api.EncodeJSON(m)
 	if err != nil {
-		return nil, connect.NewError(connect.CodeInternal, fmt.Errorf("marshal message: %w", err))
+		return nil, connect.Errorf(connect.CodeInternal, "marshal message: %v", err)
 	}
+	w, _ := ctx.Value(responseKey{}).(*response)
 	w.pending = &encoded
-	return connect.NewResponse(&bypassed{}), nil
+	return &bypassed{}, nil
 }

@@ -2,17 +2,15 @@ package local
 
 import (
 	"context"
-	"net/http"
 	"slices"
-	"strings"
 
-	"connectrpc.com/connect"
-	"connectrpc.com/grpcreflect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/grpcreflect/v2"
 
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/buckets"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 
 // calls serves RpcService. The unary methods are those of rpc.Service.
@@ -22,12 +20,14 @@ type calls struct {
 }
 
 // MulticallStream sends the result of each node as soon as it is known.
-func (c *calls) MulticallStream(ctx context.Context, r *starlingv1.MulticallRequest, out *connect.ServerStream[starlingv1.MulticallStreamResponse]) error {
+func (c *calls) MulticallStream(
+	ctx context.Context, r *starlingv1.MulticallRequest, out starlingv1connect.RpcServiceMulticallStreamServerStream,
+) error {
 	return c.Service.MulticallStream(ctx, r, out.Send)
 }
 
 // Session serves a session over gRPC.
-func (c *calls) Session(ctx context.Context, s *connect.BidiStream[starlingv1.SessionRequest, starlingv1.SessionResponse]) error {
+func (c *calls) Session(ctx context.Context, s starlingv1connect.RpcServiceSessionServerStream) error {
 	b, _ := ctx.Value(bodyKey{}).(*body)
 	return c.srv.serveSession(ctx, &grpcStream{stream: s}, func() { _ = b.Close() })
 }
@@ -46,7 +46,9 @@ func (c *calls) Respond(_ context.Context, r *starlingv1.RespondRequest) (*starl
 type members struct{ *rpc.Service }
 
 // WatchMembers sends the members and then their changes.
-func (m members) WatchMembers(ctx context.Context, _ *starlingv1.WatchMembersRequest, out *connect.ServerStream[starlingv1.WatchMembersResponse]) error {
+func (m members) WatchMembers(
+	ctx context.Context, _ *starlingv1.WatchMembersRequest, out starlingv1connect.MembershipServiceWatchMembersServerStream,
+) error {
 	return m.Members.Watch(ctx, out.Send)
 }
 
@@ -54,38 +56,31 @@ func (m members) WatchMembers(ctx context.Context, _ *starlingv1.WatchMembersReq
 type state struct{ *buckets.Service }
 
 // WatchEntries sends the entries and then their changes.
-func (s state) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRequest, out *connect.ServerStream[starlingv1.WatchEntriesResponse]) error {
+func (s state) WatchEntries(
+	ctx context.Context, r *starlingv1.WatchEntriesRequest, out starlingv1connect.StateServiceWatchEntriesServerStream,
+) error {
 	return s.Service.WatchEntries(ctx, r, out.Send)
 }
 
 // HoldEntry writes an entry that exists as long as the request is open.
-func (s state) HoldEntry(ctx context.Context, r *starlingv1.HoldEntryRequest, out *connect.ServerStream[starlingv1.HoldEntryResponse]) error {
+func (s state) HoldEntry(
+	ctx context.Context, r *starlingv1.HoldEntryRequest, out starlingv1connect.StateServiceHoldEntryServerStream,
+) error {
 	return s.Service.HoldEntry(ctx, r, out.Send)
 }
 
 // Lead reports each change of the leader.
-func (s state) Lead(ctx context.Context, r *starlingv1.LeadRequest, out *connect.ServerStream[starlingv1.LeadResponse]) error {
+func (s state) Lead(
+	ctx context.Context, r *starlingv1.LeadRequest, out starlingv1connect.StateServiceLeadServerStream,
+) error {
 	return s.Service.Lead(ctx, r, out.Send)
 }
 
-// handleReflection adds the reflection of gRPC. Its streams end when the server stops.
+// handleReflection adds the reflection of gRPC, for the services that the server has so far.
 func (s *Server) handleReflection() {
-	reflector := grpcreflect.NewStaticReflector(slices.Clone(s.services)...)
-	add := func(service string, create func(*grpcreflect.Reflector, ...connect.HandlerOption) (string, http.Handler)) {
-		s.handle(service, func() (string, http.Handler) {
-			path, h := create(reflector, s.options()...)
-			return path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if name := strings.TrimPrefix(r.URL.Path, path); name != "ServerReflectionInfo" {
-					s.fail(w, r, api.Errorf(api.APIMethodUnknown, "%s has no method %.80q", service, name))
-					return
-				}
-				ctx, cancel := context.WithCancel(r.Context())
-				defer cancel()
-				defer context.AfterFunc(s.stopping, cancel)()
-				h.ServeHTTP(w, r.WithContext(ctx))
-			})
-		})
+	services := slices.Clone(s.services)
+	names := grpcreflect.WithNamer(grpcreflect.NamerFunc(func() []string { return services }))
+	for _, service := range []string{grpcreflect.ReflectV1ServiceName, grpcreflect.ReflectV1AlphaServiceName} {
+		s.handle(service, func(server *connect.Server) { grpcreflect.Register(server, names) })
 	}
-	add(grpcreflect.ReflectV1ServiceName, grpcreflect.NewHandlerV1)
-	add(grpcreflect.ReflectV1AlphaServiceName, grpcreflect.NewHandlerV1Alpha)
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/apiclient"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
@@ -68,9 +69,13 @@ func (a *app) leadWithStream(life context.Context, socket Socket) {
 	a.running.Go(func() {
 		defer close(responses)
 		request := &starlingv1.LeadRequest{Name: slowRole, Majority: true, Resigns: true}
-		stream, err := starlingv1connect.NewStateServiceClient(web, client.URL).Lead(applying, request)
-		for err == nil && stream.Receive() {
-			responses <- stream.Msg()
+		stream, err := starlingv1connect.NewStateServiceClient(apiclient.New(web)).Lead(applying, request)
+		if err != nil {
+			return
+		}
+		defer func() { _ = stream.Close() }() // it has ended
+		for r, err := stream.Receive(); err == nil; r, err = stream.Receive() {
+			responses <- r
 		}
 	})
 	var stop func() // nil: it does not work

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/apiclient"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -192,7 +193,7 @@ func (w *world) drain(i *instance, r *starlingv1.DrainRequest) {
 	}
 	web := client.HTTPClient(filepath.Join(i.Dir(), "admin.sock"))
 	defer web.CloseIdleConnections()
-	admin := starlingv1connect.NewAdminServiceClient(web, client.URL)
+	admin := starlingv1connect.NewAdminServiceClient(apiclient.New(web))
 	if _, err := admin.Drain(w.Context(), r); err != nil {
 		w.t.Fatal(err)
 	}
@@ -202,7 +203,7 @@ func (w *world) drain(i *instance, r *starlingv1.DrainRequest) {
 func (w *world) forget(on, retired *instance) {
 	web := client.HTTPClient(filepath.Join(on.Dir(), "admin.sock"))
 	defer web.CloseIdleConnections()
-	admin := starlingv1connect.NewAdminServiceClient(web, client.URL)
+	admin := starlingv1connect.NewAdminServiceClient(apiclient.New(web))
 	retired.set(func(f *facts) { f.isForgotten = true })
 	request := &starlingv1.ForgetMemberRequest{Nodes: []string{retired.Name}, Force: true}
 	if _, err := admin.ForgetMember(w.Context(), request); err != nil {

@@ -14,9 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2/connecthttp"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/apiclient"
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/api/rawsession"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -303,5 +304,5 @@ func overGRPC(t *testing.T, c net.Conn) starlingv1connect.RpcServiceClient {
 	transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return c, nil }, Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	t.Cleanup(transport.CloseIdleConnections)
-	return starlingv1connect.NewRpcServiceClient(&http.Client{Transport: transport}, client.URL, connect.WithGRPC())
+	return starlingv1connect.NewRpcServiceClient(apiclient.New(&http.Client{Transport: transport}, connecthttp.WithGRPC()))
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/internal/testing/apiclient"
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -58,7 +59,7 @@ func TestEntriesAndRolesOfAKilledSidecarEnd(t *testing.T) {
 		t.Helper()
 		w.Await(fmt.Sprintf("%d nodes have entries in %s", len(nodes), bucket), 2*time.Second, func() error {
 			for _, b := range nodes {
-				r, err := starlingv1connect.NewStateServiceClient(client.HTTPClient(b.Socket()), client.URL).ListEntries(t.Context(), &starlingv1.ListEntriesRequest{Bucket: bucket})
+				r, err := starlingv1connect.NewStateServiceClient(apiclient.New(client.HTTPClient(b.Socket()))).ListEntries(t.Context(), &starlingv1.ListEntriesRequest{Bucket: bucket})
 				if err != nil {
 					return err
 				}

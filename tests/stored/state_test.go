@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/apiclient"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -57,7 +58,7 @@ func hasAllEntries(t *testing.T, s sample) {
 // listEntries returns a line for each entry of node-1. The client library does not show when an entry expires.
 func listEntries(t *testing.T, c *nodetest.Cluster) (lines []string) {
 	t.Helper()
-	state := starlingv1connect.NewStateServiceClient(client.HTTPClient(c.Node(1).Socket()), client.URL)
+	state := starlingv1connect.NewStateServiceClient(apiclient.New(client.HTTPClient(c.Node(1).Socket())))
 	list, err := state.ListBuckets(c.Context(), &starlingv1.ListBucketsRequest{})
 	check(t, err)
 	for _, b := range list.GetBuckets() {

@@ -34,7 +34,7 @@ func TestGeneratedCodeIsCurrent(t *testing.T) {
 			addWithImports(request, f)
 		}
 		generate(t, request, "google.golang.org/protobuf/cmd/protoc-gen-go", "paths=source_relative")
-		generate(t, request, "connectrpc.com/connect/cmd/protoc-gen-connect-go", "paths=source_relative,simple")
+		generate(t, request, "connectrpc.com/connect/v2/cmd/protoc-gen-connect-go", "paths=source_relative")
 		generate(t, request, "github.com/starlingmesh/starling/internal/base/codec/protoc-gen-go-codec", "")
 		return // this process still has the old code
 	}

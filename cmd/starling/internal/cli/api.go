@@ -12,9 +12,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
+	"connectrpc.com/connect/v2/connectproto"
 	"github.com/spf13/cobra"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/proto"
@@ -36,41 +37,24 @@ type API struct {
 
 // Connect returns the API at a unix socket. Every request opens its own connection.
 func Connect(socket string) API {
-	http, option := client.HTTPClient(socket), connect.WithInterceptors(connect.UnaryInterceptorFunc(limitAndExplain))
+	c := clientOf(socket)
 	return API{
-		RpcServiceClient:        starlingv1connect.NewRpcServiceClient(http, client.URL, option),
-		MembershipServiceClient: starlingv1connect.NewMembershipServiceClient(http, client.URL, option),
-		StateServiceClient:      starlingv1connect.NewStateServiceClient(http, client.URL, option),
+		RpcServiceClient:        starlingv1connect.NewRpcServiceClient(c),
+		MembershipServiceClient: starlingv1connect.NewMembershipServiceClient(c),
+		StateServiceClient:      starlingv1connect.NewStateServiceClient(c),
 		Socket:                  socket,
 	}
 }
 
 // ConnectAdmin returns the service for operators at an admin socket.
 func ConnectAdmin(socket string) starlingv1connect.AdminServiceClient {
-	return starlingv1connect.NewAdminServiceClient(client.HTTPClient(socket), client.URL,
-		connect.WithInterceptors(connect.UnaryInterceptorFunc(limitAndExplain)))
+	return starlingv1connect.NewAdminServiceClient(clientOf(socket))
 }
 
-// responseTime is how long a sidecar may take for a response, in addition to the timeout in the request.
-const responseTime = 5 * time.Second
-
-// limitAndExplain ends requests to a sidecar that does not respond, and converts the errors of all requests with explain.
-func limitAndExplain(send connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
-		if m, ok := r.Any().(*starlingv1.MulticallRequest); ok && m.GetRolling() != nil { // its timeout applies to each batch
-			response, err := send(ctx, r)
-			return response, explain(ctx, err)
-		}
-		limit := responseTime
-		if with, ok := r.Any().(interface{ GetTimeout() string }); ok {
-			timeout, _ := time.ParseDuration(with.GetTimeout()) // the sidecar checks it
-			limit += timeout
-		}
-		ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the sidecar did not respond within %v", limit))
-		defer cancel()
-		response, err := send(ctx, r)
-		return response, explain(ctx, err)
-	}
+// clientOf returns a client that accepts responses of any size. The sidecar limits them.
+func clientOf(socket string) *connect.Client {
+	transport := connecthttp.NewTransport(client.HTTPClient(socket), client.URL, connecthttp.WithReadMaxBytes(0))
+	return connect.NewClient(transport, limitAndExplain)
 }
 
 // CodeError is the code in an error of the API, such as STATE_FULL. errors.Is finds it.
@@ -113,7 +97,7 @@ var errOldSidecar = errors.New("the sidecar is older than this command; upgrade 
 
 func errorCode(failed *connect.Error) string {
 	for _, d := range failed.Details() {
-		value, _ := d.Value()
+		value, _ := connectproto.UnmarshalErrorDetail(d)
 		if info, ok := value.(*errdetails.ErrorInfo); ok {
 			return info.GetReason()
 		}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -90,7 +89,7 @@ func (p *eventPrinter) text(format string, args ...any) (more bool) {
 
 // changes prints the members and their changes. If the sidecar stops, it waits for it and prints all members again.
 func (p *eventPrinter) changes(ctx context.Context, socket string) error {
-	open := func(sidecar API) (*connect.ServerStreamForClient[starlingv1.WatchMembersResponse], error) {
+	open := func(sidecar API) (Stream[starlingv1.WatchMembersResponse], error) {
 		return sidecar.WatchMembers(ctx, &starlingv1.WatchMembersRequest{})
 	}
 	return Follow(ctx, socket, p.stderr, open, p.update, func() {})

@@ -5,19 +5,25 @@ import (
 	"errors"
 	"io"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/internal/base/notice"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
+// Stream is a stream of messages from the sidecar. Receive returns io.EOF after the last one.
+type Stream[M any] interface {
+	Receive() (*M, error)
+	Close() error
+}
+
 // Follow opens a stream of the sidecar and passes its messages to each, until each returns false or an error. If the sidecar stops, Follow
 // calls stopped, waits for the sidecar, and opens the stream again. It prints on stderr for what it waits, and returns
 // nil when ctx ends.
 func Follow[M any](
 	ctx context.Context, socket string, stderr io.Writer,
-	open func(API) (*connect.ServerStreamForClient[M], error), each func(*M) (more bool, err error), stopped func(),
+	open func(API) (Stream[M], error), each func(*M) (more bool, err error), stopped func(),
 ) error {
 	for first := true; ; first = false {
 		sidecar, err := dial(ctx, client.Options{
@@ -35,17 +41,21 @@ func Follow[M any](
 		stream, err := open(Connect(socket))
 		received := false
 		if err == nil {
-			for stream.Receive() {
+			var m *M
+			for m, err = stream.Receive(); err == nil; m, err = stream.Receive() {
 				received = true
 				endWait(func() { term.Fprintf(stderr, "starling: the node responds now\n") })
-				if more, err := each(stream.Msg()); err != nil || !more {
+				if more, err := each(m); err != nil || !more {
 					_ = stream.Close() // nothing more is read
 					return err
 				}
 			}
-			err = stream.Err()
+			_ = stream.Close() // it has ended
 		}
 		endWait(nil)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
 		if ctx.Err() != nil || !hasStopped(err, received) {
 			return unlessEnded(ctx, explain(ctx, err))
 		}

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -93,7 +92,7 @@ func followRole(
 		socketFlag = " --socket " + socket
 	}
 	return Follow(ctx, socket, w,
-		func(sidecar API) (*connect.ServerStreamForClient[starlingv1.LeadResponse], error) {
+		func(sidecar API) (Stream[starlingv1.LeadResponse], error) {
 			giveBack()
 			var applying context.Context
 			applying, giveBack = context.WithCancel(ctx)

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -155,7 +154,7 @@ func statePut() *cobra.Command {
 			if r.GetPolicy() != "owned" {
 				warnIfSet(c, "policy", why)
 			}
-			open := func(sidecar API) (*connect.ServerStreamForClient[starlingv1.HoldEntryResponse], error) {
+			open := func(sidecar API) (Stream[starlingv1.HoldEntryResponse], error) {
 				return sidecar.HoldEntry(ctx, &starlingv1.HoldEntryRequest{Bucket: r.GetBucket(), Key: r.GetKey(), Value: r.GetValue()})
 			}
 			hold := func(*starlingv1.HoldEntryResponse) (bool, error) { return true, nil }

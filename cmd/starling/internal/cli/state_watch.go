@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
@@ -22,7 +21,7 @@ func stateWatch() *cobra.Command {
 	socket, output := SocketFlag(c), term.OutputFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		r := &starlingv1.WatchEntriesRequest{Bucket: args[0], Prefix: strings.Join(args[1:], "")}
-		open := func(sidecar API) (*connect.ServerStreamForClient[starlingv1.WatchEntriesResponse], error) {
+		open := func(sidecar API) (Stream[starlingv1.WatchEntriesResponse], error) {
 			return sidecar.WatchEntries(c.Context(), r)
 		}
 		p := changePrinter{w: c.OutOrStdout(), shown: map[string]bool{}}

@@ -8,59 +8,127 @@
 package starlingv1connect
 
 import (
-	connect "connectrpc.com/connect"
+	connect "connectrpc.com/connect/v2"
 	context "context"
-	errors "errors"
 	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	http "net/http"
-	strings "strings"
+	sync "sync"
 )
-
-// This is a compile-time assertion to ensure that this generated file and the connect package are
-// compatible. If you get a compiler error that this constant is not defined, this code was
-// generated with a version of connect newer than the one compiled into your binary. You can fix the
-// problem by either regenerating this code with an older version of connect or updating the connect
-// version compiled into your binary.
-const _ = connect.IsAtLeastVersion1_13_0
 
 const (
 	// AdminServiceName is the fully-qualified name of the AdminService service.
 	AdminServiceName = "starling.v1.AdminService"
 )
 
-// These constants are the fully-qualified names of the RPCs defined in this package. They're
-// exposed at runtime as Spec.Procedure and as the final two segments of the HTTP route.
+// These constants are the procedure names of the RPCs defined in this package. They're exposed at
+// runtime as Spec.Procedure and as the final two segments of the HTTP route.
 //
 // Note that these are different from the fully-qualified method names used by
 // google.golang.org/protobuf/reflect/protoreflect. To convert from these constants to
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
-	// AdminServiceDrainProcedure is the fully-qualified name of the AdminService's Drain RPC.
+	// AdminServiceDrainProcedure is the procedure name of the AdminService's Drain RPC.
 	AdminServiceDrainProcedure = "/starling.v1.AdminService/Drain"
-	// AdminServiceLeaveProcedure is the fully-qualified name of the AdminService's Leave RPC.
+	// AdminServiceLeaveProcedure is the procedure name of the AdminService's Leave RPC.
 	AdminServiceLeaveProcedure = "/starling.v1.AdminService/Leave"
-	// AdminServiceForgetMemberProcedure is the fully-qualified name of the AdminService's ForgetMember
-	// RPC.
+	// AdminServiceForgetMemberProcedure is the procedure name of the AdminService's ForgetMember RPC.
 	AdminServiceForgetMemberProcedure = "/starling.v1.AdminService/ForgetMember"
-	// AdminServiceSetLogLevelProcedure is the fully-qualified name of the AdminService's SetLogLevel
-	// RPC.
+	// AdminServiceSetLogLevelProcedure is the procedure name of the AdminService's SetLogLevel RPC.
 	AdminServiceSetLogLevelProcedure = "/starling.v1.AdminService/SetLogLevel"
-	// AdminServiceSetFaultProcedure is the fully-qualified name of the AdminService's SetFault RPC.
+	// AdminServiceSetFaultProcedure is the procedure name of the AdminService's SetFault RPC.
 	AdminServiceSetFaultProcedure = "/starling.v1.AdminService/SetFault"
-	// AdminServiceClearFaultsProcedure is the fully-qualified name of the AdminService's ClearFaults
-	// RPC.
+	// AdminServiceClearFaultsProcedure is the procedure name of the AdminService's ClearFaults RPC.
 	AdminServiceClearFaultsProcedure = "/starling.v1.AdminService/ClearFaults"
-	// AdminServiceListFaultsProcedure is the fully-qualified name of the AdminService's ListFaults RPC.
+	// AdminServiceListFaultsProcedure is the procedure name of the AdminService's ListFaults RPC.
 	AdminServiceListFaultsProcedure = "/starling.v1.AdminService/ListFaults"
-	// AdminServiceEvidenceProcedure is the fully-qualified name of the AdminService's Evidence RPC.
+	// AdminServiceEvidenceProcedure is the procedure name of the AdminService's Evidence RPC.
 	AdminServiceEvidenceProcedure = "/starling.v1.AdminService/Evidence"
-	// AdminServiceOpenPageProcedure is the fully-qualified name of the AdminService's OpenPage RPC.
+	// AdminServiceOpenPageProcedure is the procedure name of the AdminService's OpenPage RPC.
 	AdminServiceOpenPageProcedure = "/starling.v1.AdminService/OpenPage"
-	// AdminServiceDumpProcedure is the fully-qualified name of the AdminService's Dump RPC.
+	// AdminServiceDumpProcedure is the procedure name of the AdminService's Dump RPC.
 	AdminServiceDumpProcedure = "/starling.v1.AdminService/Dump"
-	// AdminServiceDebugProcedure is the fully-qualified name of the AdminService's Debug RPC.
+	// AdminServiceDebugProcedure is the procedure name of the AdminService's Debug RPC.
 	AdminServiceDebugProcedure = "/starling.v1.AdminService/Debug"
+)
+
+var (
+	adminServiceDrainSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("Drain"),
+			Procedure:  AdminServiceDrainProcedure,
+		}
+	})
+	adminServiceLeaveSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("Leave"),
+			Procedure:  AdminServiceLeaveProcedure,
+		}
+	})
+	adminServiceForgetMemberSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("ForgetMember"),
+			Procedure:  AdminServiceForgetMemberProcedure,
+		}
+	})
+	adminServiceSetLogLevelSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("SetLogLevel"),
+			Procedure:  AdminServiceSetLogLevelProcedure,
+		}
+	})
+	adminServiceSetFaultSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("SetFault"),
+			Procedure:  AdminServiceSetFaultProcedure,
+		}
+	})
+	adminServiceClearFaultsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("ClearFaults"),
+			Procedure:  AdminServiceClearFaultsProcedure,
+		}
+	})
+	adminServiceListFaultsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("ListFaults"),
+			Procedure:  AdminServiceListFaultsProcedure,
+		}
+	})
+	adminServiceEvidenceSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("Evidence"),
+			Procedure:  AdminServiceEvidenceProcedure,
+		}
+	})
+	adminServiceOpenPageSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("OpenPage"),
+			Procedure:  AdminServiceOpenPageProcedure,
+		}
+	})
+	adminServiceDumpSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("Dump"),
+			Procedure:  AdminServiceDumpProcedure,
+		}
+	})
+	adminServiceDebugSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods().ByName("Debug"),
+			Procedure:  AdminServiceDebugProcedure,
+		}
+	})
 )
 
 // AdminServiceClient is a client for the starling.v1.AdminService service.
@@ -96,198 +164,10 @@ type AdminServiceClient interface {
 	Debug(context.Context, *v1.DebugRequest) (*v1.DebugResponse, error)
 }
 
-// NewAdminServiceClient constructs a client for the starling.v1.AdminService service. By default,
-// it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and
-// sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC()
-// or connect.WithGRPCWeb() options.
-//
-// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
-// http://api.acme.com or https://acme.com/grpc).
-func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) AdminServiceClient {
-	baseURL = strings.TrimRight(baseURL, "/")
-	adminServiceMethods := v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods()
-	return &adminServiceClient{
-		drain: connect.NewClient[v1.DrainRequest, v1.DrainResponse](
-			httpClient,
-			baseURL+AdminServiceDrainProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("Drain")),
-			connect.WithClientOptions(opts...),
-		),
-		leave: connect.NewClient[v1.LeaveRequest, v1.LeaveResponse](
-			httpClient,
-			baseURL+AdminServiceLeaveProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("Leave")),
-			connect.WithClientOptions(opts...),
-		),
-		forgetMember: connect.NewClient[v1.ForgetMemberRequest, v1.ForgetMemberResponse](
-			httpClient,
-			baseURL+AdminServiceForgetMemberProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("ForgetMember")),
-			connect.WithClientOptions(opts...),
-		),
-		setLogLevel: connect.NewClient[v1.SetLogLevelRequest, v1.SetLogLevelResponse](
-			httpClient,
-			baseURL+AdminServiceSetLogLevelProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("SetLogLevel")),
-			connect.WithClientOptions(opts...),
-		),
-		setFault: connect.NewClient[v1.SetFaultRequest, v1.SetFaultResponse](
-			httpClient,
-			baseURL+AdminServiceSetFaultProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("SetFault")),
-			connect.WithClientOptions(opts...),
-		),
-		clearFaults: connect.NewClient[v1.ClearFaultsRequest, v1.ClearFaultsResponse](
-			httpClient,
-			baseURL+AdminServiceClearFaultsProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("ClearFaults")),
-			connect.WithClientOptions(opts...),
-		),
-		listFaults: connect.NewClient[v1.ListFaultsRequest, v1.ListFaultsResponse](
-			httpClient,
-			baseURL+AdminServiceListFaultsProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("ListFaults")),
-			connect.WithClientOptions(opts...),
-		),
-		evidence: connect.NewClient[v1.EvidenceRequest, v1.EvidenceResponse](
-			httpClient,
-			baseURL+AdminServiceEvidenceProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("Evidence")),
-			connect.WithClientOptions(opts...),
-		),
-		openPage: connect.NewClient[v1.OpenPageRequest, v1.OpenPageResponse](
-			httpClient,
-			baseURL+AdminServiceOpenPageProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("OpenPage")),
-			connect.WithClientOptions(opts...),
-		),
-		dump: connect.NewClient[v1.DumpRequest, v1.DumpResponse](
-			httpClient,
-			baseURL+AdminServiceDumpProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("Dump")),
-			connect.WithClientOptions(opts...),
-		),
-		debug: connect.NewClient[v1.DebugRequest, v1.DebugResponse](
-			httpClient,
-			baseURL+AdminServiceDebugProcedure,
-			connect.WithSchema(adminServiceMethods.ByName("Debug")),
-			connect.WithClientOptions(opts...),
-		),
-	}
-}
-
-// adminServiceClient implements AdminServiceClient.
-type adminServiceClient struct {
-	drain        *connect.Client[v1.DrainRequest, v1.DrainResponse]
-	leave        *connect.Client[v1.LeaveRequest, v1.LeaveResponse]
-	forgetMember *connect.Client[v1.ForgetMemberRequest, v1.ForgetMemberResponse]
-	setLogLevel  *connect.Client[v1.SetLogLevelRequest, v1.SetLogLevelResponse]
-	setFault     *connect.Client[v1.SetFaultRequest, v1.SetFaultResponse]
-	clearFaults  *connect.Client[v1.ClearFaultsRequest, v1.ClearFaultsResponse]
-	listFaults   *connect.Client[v1.ListFaultsRequest, v1.ListFaultsResponse]
-	evidence     *connect.Client[v1.EvidenceRequest, v1.EvidenceResponse]
-	openPage     *connect.Client[v1.OpenPageRequest, v1.OpenPageResponse]
-	dump         *connect.Client[v1.DumpRequest, v1.DumpResponse]
-	debug        *connect.Client[v1.DebugRequest, v1.DebugResponse]
-}
-
-// Drain calls starling.v1.AdminService.Drain.
-func (c *adminServiceClient) Drain(ctx context.Context, req *v1.DrainRequest) (*v1.DrainResponse, error) {
-	response, err := c.drain.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Leave calls starling.v1.AdminService.Leave.
-func (c *adminServiceClient) Leave(ctx context.Context, req *v1.LeaveRequest) (*v1.LeaveResponse, error) {
-	response, err := c.leave.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// ForgetMember calls starling.v1.AdminService.ForgetMember.
-func (c *adminServiceClient) ForgetMember(ctx context.Context, req *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error) {
-	response, err := c.forgetMember.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// SetLogLevel calls starling.v1.AdminService.SetLogLevel.
-func (c *adminServiceClient) SetLogLevel(ctx context.Context, req *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error) {
-	response, err := c.setLogLevel.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// SetFault calls starling.v1.AdminService.SetFault.
-func (c *adminServiceClient) SetFault(ctx context.Context, req *v1.SetFaultRequest) (*v1.SetFaultResponse, error) {
-	response, err := c.setFault.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// ClearFaults calls starling.v1.AdminService.ClearFaults.
-func (c *adminServiceClient) ClearFaults(ctx context.Context, req *v1.ClearFaultsRequest) (*v1.ClearFaultsResponse, error) {
-	response, err := c.clearFaults.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// ListFaults calls starling.v1.AdminService.ListFaults.
-func (c *adminServiceClient) ListFaults(ctx context.Context, req *v1.ListFaultsRequest) (*v1.ListFaultsResponse, error) {
-	response, err := c.listFaults.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Evidence calls starling.v1.AdminService.Evidence.
-func (c *adminServiceClient) Evidence(ctx context.Context, req *v1.EvidenceRequest) (*v1.EvidenceResponse, error) {
-	response, err := c.evidence.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// OpenPage calls starling.v1.AdminService.OpenPage.
-func (c *adminServiceClient) OpenPage(ctx context.Context, req *v1.OpenPageRequest) (*v1.OpenPageResponse, error) {
-	response, err := c.openPage.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Dump calls starling.v1.AdminService.Dump.
-func (c *adminServiceClient) Dump(ctx context.Context, req *v1.DumpRequest) (*v1.DumpResponse, error) {
-	response, err := c.dump.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Debug calls starling.v1.AdminService.Debug.
-func (c *adminServiceClient) Debug(ctx context.Context, req *v1.DebugRequest) (*v1.DebugResponse, error) {
-	response, err := c.debug.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
+// NewAdminServiceClient constructs a client for the starling.v1.AdminService service. Multiple
+// service clients may share a single connect.Client.
+func NewAdminServiceClient(client *connect.Client) AdminServiceClient {
+	return &adminServiceClient{client: client}
 }
 
 // AdminServiceHandler is an implementation of the starling.v1.AdminService service.
@@ -323,152 +203,294 @@ type AdminServiceHandler interface {
 	Debug(context.Context, *v1.DebugRequest) (*v1.DebugResponse, error)
 }
 
-// NewAdminServiceHandler builds an HTTP handler from the service implementation. It returns the
-// path on which to mount the handler and the handler itself.
-//
-// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
-// and JSON codecs. They also support gzip compression.
-func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
-	adminServiceMethods := v1.File_starling_v1_admin_proto.Services().ByName("AdminService").Methods()
-	adminServiceDrainHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceDrainProcedure,
-		svc.Drain,
-		connect.WithSchema(adminServiceMethods.ByName("Drain")),
-		connect.WithHandlerOptions(opts...),
+// RegisterAdminServiceHandler registers svc as the starling.v1.AdminService implementation on
+// server.
+func RegisterAdminServiceHandler(server *connect.Server, svc AdminServiceHandler) {
+	adapter := adminServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: adminServiceDrainSpec(), Handler: adapter.drain},
+		connect.Method{Spec: adminServiceLeaveSpec(), Handler: adapter.leave},
+		connect.Method{Spec: adminServiceForgetMemberSpec(), Handler: adapter.forgetMember},
+		connect.Method{Spec: adminServiceSetLogLevelSpec(), Handler: adapter.setLogLevel},
+		connect.Method{Spec: adminServiceSetFaultSpec(), Handler: adapter.setFault},
+		connect.Method{Spec: adminServiceClearFaultsSpec(), Handler: adapter.clearFaults},
+		connect.Method{Spec: adminServiceListFaultsSpec(), Handler: adapter.listFaults},
+		connect.Method{Spec: adminServiceEvidenceSpec(), Handler: adapter.evidence},
+		connect.Method{Spec: adminServiceOpenPageSpec(), Handler: adapter.openPage},
+		connect.Method{Spec: adminServiceDumpSpec(), Handler: adapter.dump},
+		connect.Method{Spec: adminServiceDebugSpec(), Handler: adapter.debug},
 	)
-	adminServiceLeaveHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceLeaveProcedure,
-		svc.Leave,
-		connect.WithSchema(adminServiceMethods.ByName("Leave")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceForgetMemberHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceForgetMemberProcedure,
-		svc.ForgetMember,
-		connect.WithSchema(adminServiceMethods.ByName("ForgetMember")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceSetLogLevelHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceSetLogLevelProcedure,
-		svc.SetLogLevel,
-		connect.WithSchema(adminServiceMethods.ByName("SetLogLevel")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceSetFaultHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceSetFaultProcedure,
-		svc.SetFault,
-		connect.WithSchema(adminServiceMethods.ByName("SetFault")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceClearFaultsHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceClearFaultsProcedure,
-		svc.ClearFaults,
-		connect.WithSchema(adminServiceMethods.ByName("ClearFaults")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceListFaultsHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceListFaultsProcedure,
-		svc.ListFaults,
-		connect.WithSchema(adminServiceMethods.ByName("ListFaults")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceEvidenceHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceEvidenceProcedure,
-		svc.Evidence,
-		connect.WithSchema(adminServiceMethods.ByName("Evidence")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceOpenPageHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceOpenPageProcedure,
-		svc.OpenPage,
-		connect.WithSchema(adminServiceMethods.ByName("OpenPage")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceDumpHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceDumpProcedure,
-		svc.Dump,
-		connect.WithSchema(adminServiceMethods.ByName("Dump")),
-		connect.WithHandlerOptions(opts...),
-	)
-	adminServiceDebugHandler := connect.NewUnaryHandlerSimple(
-		AdminServiceDebugProcedure,
-		svc.Debug,
-		connect.WithSchema(adminServiceMethods.ByName("Debug")),
-		connect.WithHandlerOptions(opts...),
-	)
-	return "/starling.v1.AdminService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case AdminServiceDrainProcedure:
-			adminServiceDrainHandler.ServeHTTP(w, r)
-		case AdminServiceLeaveProcedure:
-			adminServiceLeaveHandler.ServeHTTP(w, r)
-		case AdminServiceForgetMemberProcedure:
-			adminServiceForgetMemberHandler.ServeHTTP(w, r)
-		case AdminServiceSetLogLevelProcedure:
-			adminServiceSetLogLevelHandler.ServeHTTP(w, r)
-		case AdminServiceSetFaultProcedure:
-			adminServiceSetFaultHandler.ServeHTTP(w, r)
-		case AdminServiceClearFaultsProcedure:
-			adminServiceClearFaultsHandler.ServeHTTP(w, r)
-		case AdminServiceListFaultsProcedure:
-			adminServiceListFaultsHandler.ServeHTTP(w, r)
-		case AdminServiceEvidenceProcedure:
-			adminServiceEvidenceHandler.ServeHTTP(w, r)
-		case AdminServiceOpenPageProcedure:
-			adminServiceOpenPageHandler.ServeHTTP(w, r)
-		case AdminServiceDumpProcedure:
-			adminServiceDumpHandler.ServeHTTP(w, r)
-		case AdminServiceDebugProcedure:
-			adminServiceDebugHandler.ServeHTTP(w, r)
-		default:
-			http.NotFound(w, r)
-		}
-	})
 }
 
 // UnimplementedAdminServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedAdminServiceHandler struct{}
 
 func (UnimplementedAdminServiceHandler) Drain(context.Context, *v1.DrainRequest) (*v1.DrainResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.Drain is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.Drain is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) Leave(context.Context, *v1.LeaveRequest) (*v1.LeaveResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.Leave is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.Leave is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) ForgetMember(context.Context, *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.ForgetMember is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.ForgetMember is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) SetLogLevel(context.Context, *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.SetLogLevel is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.SetLogLevel is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) SetFault(context.Context, *v1.SetFaultRequest) (*v1.SetFaultResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.SetFault is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.SetFault is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) ClearFaults(context.Context, *v1.ClearFaultsRequest) (*v1.ClearFaultsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.ClearFaults is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.ClearFaults is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) ListFaults(context.Context, *v1.ListFaultsRequest) (*v1.ListFaultsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.ListFaults is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.ListFaults is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) Evidence(context.Context, *v1.EvidenceRequest) (*v1.EvidenceResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.Evidence is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.Evidence is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) OpenPage(context.Context, *v1.OpenPageRequest) (*v1.OpenPageResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.OpenPage is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.OpenPage is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) Dump(context.Context, *v1.DumpRequest) (*v1.DumpResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.Dump is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.Dump is not implemented")
 }
 
 func (UnimplementedAdminServiceHandler) Debug(context.Context, *v1.DebugRequest) (*v1.DebugResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.AdminService.Debug is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.AdminService.Debug is not implemented")
+}
+
+type adminServiceClient struct {
+	client *connect.Client
+}
+
+func (c *adminServiceClient) Drain(ctx context.Context, req *v1.DrainRequest) (*v1.DrainResponse, error) {
+	var res v1.DrainResponse
+	if err := c.client.CallUnary(ctx, adminServiceDrainSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) Leave(ctx context.Context, req *v1.LeaveRequest) (*v1.LeaveResponse, error) {
+	var res v1.LeaveResponse
+	if err := c.client.CallUnary(ctx, adminServiceLeaveSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) ForgetMember(ctx context.Context, req *v1.ForgetMemberRequest) (*v1.ForgetMemberResponse, error) {
+	var res v1.ForgetMemberResponse
+	if err := c.client.CallUnary(ctx, adminServiceForgetMemberSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) SetLogLevel(ctx context.Context, req *v1.SetLogLevelRequest) (*v1.SetLogLevelResponse, error) {
+	var res v1.SetLogLevelResponse
+	if err := c.client.CallUnary(ctx, adminServiceSetLogLevelSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) SetFault(ctx context.Context, req *v1.SetFaultRequest) (*v1.SetFaultResponse, error) {
+	var res v1.SetFaultResponse
+	if err := c.client.CallUnary(ctx, adminServiceSetFaultSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) ClearFaults(ctx context.Context, req *v1.ClearFaultsRequest) (*v1.ClearFaultsResponse, error) {
+	var res v1.ClearFaultsResponse
+	if err := c.client.CallUnary(ctx, adminServiceClearFaultsSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) ListFaults(ctx context.Context, req *v1.ListFaultsRequest) (*v1.ListFaultsResponse, error) {
+	var res v1.ListFaultsResponse
+	if err := c.client.CallUnary(ctx, adminServiceListFaultsSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) Evidence(ctx context.Context, req *v1.EvidenceRequest) (*v1.EvidenceResponse, error) {
+	var res v1.EvidenceResponse
+	if err := c.client.CallUnary(ctx, adminServiceEvidenceSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) OpenPage(ctx context.Context, req *v1.OpenPageRequest) (*v1.OpenPageResponse, error) {
+	var res v1.OpenPageResponse
+	if err := c.client.CallUnary(ctx, adminServiceOpenPageSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) Dump(ctx context.Context, req *v1.DumpRequest) (*v1.DumpResponse, error) {
+	var res v1.DumpResponse
+	if err := c.client.CallUnary(ctx, adminServiceDumpSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *adminServiceClient) Debug(ctx context.Context, req *v1.DebugRequest) (*v1.DebugResponse, error) {
+	var res v1.DebugResponse
+	if err := c.client.CallUnary(ctx, adminServiceDebugSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+type adminServiceHandler struct{ svc AdminServiceHandler }
+
+func (h adminServiceHandler) drain(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.DrainRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Drain(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) leave(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.LeaveRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Leave(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) forgetMember(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ForgetMemberRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ForgetMember(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) setLogLevel(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.SetLogLevelRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.SetLogLevel(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) setFault(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.SetFaultRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.SetFault(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) clearFaults(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ClearFaultsRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ClearFaults(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) listFaults(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ListFaultsRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ListFaults(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) evidence(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.EvidenceRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Evidence(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) openPage(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.OpenPageRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.OpenPage(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) dump(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.DumpRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Dump(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h adminServiceHandler) debug(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.DebugRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Debug(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
 }

@@ -7,49 +7,77 @@
 package starlingv1connect
 
 import (
-	connect "connectrpc.com/connect"
+	connect "connectrpc.com/connect/v2"
 	context "context"
-	errors "errors"
 	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	http "net/http"
-	strings "strings"
+	sync "sync"
 )
-
-// This is a compile-time assertion to ensure that this generated file and the connect package are
-// compatible. If you get a compiler error that this constant is not defined, this code was
-// generated with a version of connect newer than the one compiled into your binary. You can fix the
-// problem by either regenerating this code with an older version of connect or updating the connect
-// version compiled into your binary.
-const _ = connect.IsAtLeastVersion1_13_0
 
 const (
 	// MembershipServiceName is the fully-qualified name of the MembershipService service.
 	MembershipServiceName = "starling.v1.MembershipService"
 )
 
-// These constants are the fully-qualified names of the RPCs defined in this package. They're
-// exposed at runtime as Spec.Procedure and as the final two segments of the HTTP route.
+// These constants are the procedure names of the RPCs defined in this package. They're exposed at
+// runtime as Spec.Procedure and as the final two segments of the HTTP route.
 //
 // Note that these are different from the fully-qualified method names used by
 // google.golang.org/protobuf/reflect/protoreflect. To convert from these constants to
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
-	// MembershipServiceListMembersProcedure is the fully-qualified name of the MembershipService's
+	// MembershipServiceListMembersProcedure is the procedure name of the MembershipService's
 	// ListMembers RPC.
 	MembershipServiceListMembersProcedure = "/starling.v1.MembershipService/ListMembers"
-	// MembershipServiceWatchMembersProcedure is the fully-qualified name of the MembershipService's
+	// MembershipServiceWatchMembersProcedure is the procedure name of the MembershipService's
 	// WatchMembers RPC.
 	MembershipServiceWatchMembersProcedure = "/starling.v1.MembershipService/WatchMembers"
-	// MembershipServiceGetOwnerProcedure is the fully-qualified name of the MembershipService's
-	// GetOwner RPC.
+	// MembershipServiceGetOwnerProcedure is the procedure name of the MembershipService's GetOwner RPC.
 	MembershipServiceGetOwnerProcedure = "/starling.v1.MembershipService/GetOwner"
-	// MembershipServiceAwaitPeersProcedure is the fully-qualified name of the MembershipService's
-	// AwaitPeers RPC.
+	// MembershipServiceAwaitPeersProcedure is the procedure name of the MembershipService's AwaitPeers
+	// RPC.
 	MembershipServiceAwaitPeersProcedure = "/starling.v1.MembershipService/AwaitPeers"
-	// MembershipServiceGetStatusProcedure is the fully-qualified name of the MembershipService's
-	// GetStatus RPC.
+	// MembershipServiceGetStatusProcedure is the procedure name of the MembershipService's GetStatus
+	// RPC.
 	MembershipServiceGetStatusProcedure = "/starling.v1.MembershipService/GetStatus"
+)
+
+var (
+	membershipServiceListMembersSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods().ByName("ListMembers"),
+			Procedure:  MembershipServiceListMembersProcedure,
+		}
+	})
+	membershipServiceWatchMembersSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeServer,
+			Schema:     v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods().ByName("WatchMembers"),
+			Procedure:  MembershipServiceWatchMembersProcedure,
+		}
+	})
+	membershipServiceGetOwnerSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods().ByName("GetOwner"),
+			Procedure:  MembershipServiceGetOwnerProcedure,
+		}
+	})
+	membershipServiceAwaitPeersSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods().ByName("AwaitPeers"),
+			Procedure:  MembershipServiceAwaitPeersProcedure,
+		}
+	})
+	membershipServiceGetStatusSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods().ByName("GetStatus"),
+			Procedure:  MembershipServiceGetStatusProcedure,
+		}
+	})
 )
 
 // MembershipServiceClient is a client for the starling.v1.MembershipService service.
@@ -59,7 +87,7 @@ type MembershipServiceClient interface {
 	// WatchMembers sends the current members, and then each change. For each name, `up` alternates
 	// with `down` or `left`. It sends `down` only if the local node had the member as down. If the watcher
 	// reads slowly, several changes arrive in one message, but no `up`, `down` or `left` is lost.
-	WatchMembers(context.Context, *v1.WatchMembersRequest) (*connect.ServerStreamForClient[v1.WatchMembersResponse], error)
+	WatchMembers(context.Context, *v1.WatchMembersRequest) (MembershipServiceWatchMembersClientStream, error)
 	// GetOwner returns the member that owns a key. Calls by key select the same member.
 	GetOwner(context.Context, *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error)
 	// AwaitPeers waits until enough members are alive. It returns a response, not an error, when the
@@ -69,98 +97,31 @@ type MembershipServiceClient interface {
 	GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error)
 }
 
-// NewMembershipServiceClient constructs a client for the starling.v1.MembershipService service. By
-// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
-// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
-// connect.WithGRPC() or connect.WithGRPCWeb() options.
-//
-// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
-// http://api.acme.com or https://acme.com/grpc).
-func NewMembershipServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) MembershipServiceClient {
-	baseURL = strings.TrimRight(baseURL, "/")
-	membershipServiceMethods := v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods()
-	return &membershipServiceClient{
-		listMembers: connect.NewClient[v1.ListMembersRequest, v1.ListMembersResponse](
-			httpClient,
-			baseURL+MembershipServiceListMembersProcedure,
-			connect.WithSchema(membershipServiceMethods.ByName("ListMembers")),
-			connect.WithClientOptions(opts...),
-		),
-		watchMembers: connect.NewClient[v1.WatchMembersRequest, v1.WatchMembersResponse](
-			httpClient,
-			baseURL+MembershipServiceWatchMembersProcedure,
-			connect.WithSchema(membershipServiceMethods.ByName("WatchMembers")),
-			connect.WithClientOptions(opts...),
-		),
-		getOwner: connect.NewClient[v1.GetOwnerRequest, v1.GetOwnerResponse](
-			httpClient,
-			baseURL+MembershipServiceGetOwnerProcedure,
-			connect.WithSchema(membershipServiceMethods.ByName("GetOwner")),
-			connect.WithClientOptions(opts...),
-		),
-		awaitPeers: connect.NewClient[v1.AwaitPeersRequest, v1.AwaitPeersResponse](
-			httpClient,
-			baseURL+MembershipServiceAwaitPeersProcedure,
-			connect.WithSchema(membershipServiceMethods.ByName("AwaitPeers")),
-			connect.WithClientOptions(opts...),
-		),
-		getStatus: connect.NewClient[v1.GetStatusRequest, v1.GetStatusResponse](
-			httpClient,
-			baseURL+MembershipServiceGetStatusProcedure,
-			connect.WithSchema(membershipServiceMethods.ByName("GetStatus")),
-			connect.WithClientOptions(opts...),
-		),
+// NewMembershipServiceClient constructs a client for the starling.v1.MembershipService service.
+// Multiple service clients may share a single connect.Client.
+func NewMembershipServiceClient(client *connect.Client) MembershipServiceClient {
+	return &membershipServiceClient{client: client}
+}
+
+// MembershipServiceWatchMembersClientStream is the client stream for the MembershipService's
+// WatchMembers RPC.
+type MembershipServiceWatchMembersClientStream struct {
+	stream connect.ClientStream
+}
+
+// Receive returns the next response message from the server.
+func (s MembershipServiceWatchMembersClientStream) Receive() (*v1.WatchMembersResponse, error) {
+	var res v1.WatchMembersResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
 	}
+	return &res, nil
 }
 
-// membershipServiceClient implements MembershipServiceClient.
-type membershipServiceClient struct {
-	listMembers  *connect.Client[v1.ListMembersRequest, v1.ListMembersResponse]
-	watchMembers *connect.Client[v1.WatchMembersRequest, v1.WatchMembersResponse]
-	getOwner     *connect.Client[v1.GetOwnerRequest, v1.GetOwnerResponse]
-	awaitPeers   *connect.Client[v1.AwaitPeersRequest, v1.AwaitPeersResponse]
-	getStatus    *connect.Client[v1.GetStatusRequest, v1.GetStatusResponse]
-}
-
-// ListMembers calls starling.v1.MembershipService.ListMembers.
-func (c *membershipServiceClient) ListMembers(ctx context.Context, req *v1.ListMembersRequest) (*v1.ListMembersResponse, error) {
-	response, err := c.listMembers.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// WatchMembers calls starling.v1.MembershipService.WatchMembers.
-func (c *membershipServiceClient) WatchMembers(ctx context.Context, req *v1.WatchMembersRequest) (*connect.ServerStreamForClient[v1.WatchMembersResponse], error) {
-	return c.watchMembers.CallServerStream(ctx, connect.NewRequest(req))
-}
-
-// GetOwner calls starling.v1.MembershipService.GetOwner.
-func (c *membershipServiceClient) GetOwner(ctx context.Context, req *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error) {
-	response, err := c.getOwner.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// AwaitPeers calls starling.v1.MembershipService.AwaitPeers.
-func (c *membershipServiceClient) AwaitPeers(ctx context.Context, req *v1.AwaitPeersRequest) (*v1.AwaitPeersResponse, error) {
-	response, err := c.awaitPeers.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// GetStatus calls starling.v1.MembershipService.GetStatus.
-func (c *membershipServiceClient) GetStatus(ctx context.Context, req *v1.GetStatusRequest) (*v1.GetStatusResponse, error) {
-	response, err := c.getStatus.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s MembershipServiceWatchMembersClientStream) Close() error {
+	return s.stream.Close()
 }
 
 // MembershipServiceHandler is an implementation of the starling.v1.MembershipService service.
@@ -170,7 +131,7 @@ type MembershipServiceHandler interface {
 	// WatchMembers sends the current members, and then each change. For each name, `up` alternates
 	// with `down` or `left`. It sends `down` only if the local node had the member as down. If the watcher
 	// reads slowly, several changes arrive in one message, but no `up`, `down` or `left` is lost.
-	WatchMembers(context.Context, *v1.WatchMembersRequest, *connect.ServerStream[v1.WatchMembersResponse]) error
+	WatchMembers(context.Context, *v1.WatchMembersRequest, MembershipServiceWatchMembersServerStream) error
 	// GetOwner returns the member that owns a key. Calls by key select the same member.
 	GetOwner(context.Context, *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error)
 	// AwaitPeers waits until enough members are alive. It returns a response, not an error, when the
@@ -180,80 +141,156 @@ type MembershipServiceHandler interface {
 	GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error)
 }
 
-// NewMembershipServiceHandler builds an HTTP handler from the service implementation. It returns
-// the path on which to mount the handler and the handler itself.
-//
-// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
-// and JSON codecs. They also support gzip compression.
-func NewMembershipServiceHandler(svc MembershipServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
-	membershipServiceMethods := v1.File_starling_v1_membership_proto.Services().ByName("MembershipService").Methods()
-	membershipServiceListMembersHandler := connect.NewUnaryHandlerSimple(
-		MembershipServiceListMembersProcedure,
-		svc.ListMembers,
-		connect.WithSchema(membershipServiceMethods.ByName("ListMembers")),
-		connect.WithHandlerOptions(opts...),
+// RegisterMembershipServiceHandler registers svc as the starling.v1.MembershipService
+// implementation on server.
+func RegisterMembershipServiceHandler(server *connect.Server, svc MembershipServiceHandler) {
+	adapter := membershipServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: membershipServiceListMembersSpec(), Handler: adapter.listMembers},
+		connect.Method{Spec: membershipServiceWatchMembersSpec(), Handler: adapter.watchMembers},
+		connect.Method{Spec: membershipServiceGetOwnerSpec(), Handler: adapter.getOwner},
+		connect.Method{Spec: membershipServiceAwaitPeersSpec(), Handler: adapter.awaitPeers},
+		connect.Method{Spec: membershipServiceGetStatusSpec(), Handler: adapter.getStatus},
 	)
-	membershipServiceWatchMembersHandler := connect.NewServerStreamHandlerSimple(
-		MembershipServiceWatchMembersProcedure,
-		svc.WatchMembers,
-		connect.WithSchema(membershipServiceMethods.ByName("WatchMembers")),
-		connect.WithHandlerOptions(opts...),
-	)
-	membershipServiceGetOwnerHandler := connect.NewUnaryHandlerSimple(
-		MembershipServiceGetOwnerProcedure,
-		svc.GetOwner,
-		connect.WithSchema(membershipServiceMethods.ByName("GetOwner")),
-		connect.WithHandlerOptions(opts...),
-	)
-	membershipServiceAwaitPeersHandler := connect.NewUnaryHandlerSimple(
-		MembershipServiceAwaitPeersProcedure,
-		svc.AwaitPeers,
-		connect.WithSchema(membershipServiceMethods.ByName("AwaitPeers")),
-		connect.WithHandlerOptions(opts...),
-	)
-	membershipServiceGetStatusHandler := connect.NewUnaryHandlerSimple(
-		MembershipServiceGetStatusProcedure,
-		svc.GetStatus,
-		connect.WithSchema(membershipServiceMethods.ByName("GetStatus")),
-		connect.WithHandlerOptions(opts...),
-	)
-	return "/starling.v1.MembershipService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case MembershipServiceListMembersProcedure:
-			membershipServiceListMembersHandler.ServeHTTP(w, r)
-		case MembershipServiceWatchMembersProcedure:
-			membershipServiceWatchMembersHandler.ServeHTTP(w, r)
-		case MembershipServiceGetOwnerProcedure:
-			membershipServiceGetOwnerHandler.ServeHTTP(w, r)
-		case MembershipServiceAwaitPeersProcedure:
-			membershipServiceAwaitPeersHandler.ServeHTTP(w, r)
-		case MembershipServiceGetStatusProcedure:
-			membershipServiceGetStatusHandler.ServeHTTP(w, r)
-		default:
-			http.NotFound(w, r)
-		}
-	})
+}
+
+// MembershipServiceWatchMembersServerStream is the server stream for the MembershipService's
+// WatchMembers RPC.
+type MembershipServiceWatchMembersServerStream struct {
+	stream connect.ServerStream
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s MembershipServiceWatchMembersServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s MembershipServiceWatchMembersServerStream) Send(res *v1.WatchMembersResponse) error {
+	return s.stream.Send(res)
 }
 
 // UnimplementedMembershipServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedMembershipServiceHandler struct{}
 
 func (UnimplementedMembershipServiceHandler) ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.MembershipService.ListMembers is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.MembershipService.ListMembers is not implemented")
 }
 
-func (UnimplementedMembershipServiceHandler) WatchMembers(context.Context, *v1.WatchMembersRequest, *connect.ServerStream[v1.WatchMembersResponse]) error {
-	return connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.MembershipService.WatchMembers is not implemented"))
+func (UnimplementedMembershipServiceHandler) WatchMembers(context.Context, *v1.WatchMembersRequest, MembershipServiceWatchMembersServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "starling.v1.MembershipService.WatchMembers is not implemented")
 }
 
 func (UnimplementedMembershipServiceHandler) GetOwner(context.Context, *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.MembershipService.GetOwner is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.MembershipService.GetOwner is not implemented")
 }
 
 func (UnimplementedMembershipServiceHandler) AwaitPeers(context.Context, *v1.AwaitPeersRequest) (*v1.AwaitPeersResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.MembershipService.AwaitPeers is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.MembershipService.AwaitPeers is not implemented")
 }
 
 func (UnimplementedMembershipServiceHandler) GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.MembershipService.GetStatus is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.MembershipService.GetStatus is not implemented")
+}
+
+type membershipServiceClient struct {
+	client *connect.Client
+}
+
+func (c *membershipServiceClient) ListMembers(ctx context.Context, req *v1.ListMembersRequest) (*v1.ListMembersResponse, error) {
+	var res v1.ListMembersResponse
+	if err := c.client.CallUnary(ctx, membershipServiceListMembersSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *membershipServiceClient) WatchMembers(ctx context.Context, req *v1.WatchMembersRequest) (MembershipServiceWatchMembersClientStream, error) {
+	stream, err := c.client.CallServerStream(ctx, membershipServiceWatchMembersSpec(), req)
+	if err != nil {
+		return MembershipServiceWatchMembersClientStream{}, err
+	}
+	return MembershipServiceWatchMembersClientStream{stream: stream}, nil
+}
+
+func (c *membershipServiceClient) GetOwner(ctx context.Context, req *v1.GetOwnerRequest) (*v1.GetOwnerResponse, error) {
+	var res v1.GetOwnerResponse
+	if err := c.client.CallUnary(ctx, membershipServiceGetOwnerSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *membershipServiceClient) AwaitPeers(ctx context.Context, req *v1.AwaitPeersRequest) (*v1.AwaitPeersResponse, error) {
+	var res v1.AwaitPeersResponse
+	if err := c.client.CallUnary(ctx, membershipServiceAwaitPeersSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *membershipServiceClient) GetStatus(ctx context.Context, req *v1.GetStatusRequest) (*v1.GetStatusResponse, error) {
+	var res v1.GetStatusResponse
+	if err := c.client.CallUnary(ctx, membershipServiceGetStatusSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+type membershipServiceHandler struct{ svc MembershipServiceHandler }
+
+func (h membershipServiceHandler) listMembers(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ListMembersRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ListMembers(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h membershipServiceHandler) watchMembers(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.WatchMembersRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	return h.svc.WatchMembers(ctx, &req, MembershipServiceWatchMembersServerStream{stream: stream})
+}
+
+func (h membershipServiceHandler) getOwner(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.GetOwnerRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.GetOwner(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h membershipServiceHandler) awaitPeers(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.AwaitPeersRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.AwaitPeers(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h membershipServiceHandler) getStatus(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.GetStatusRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.GetStatus(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
 }

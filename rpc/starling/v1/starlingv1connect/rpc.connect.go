@@ -8,53 +8,109 @@
 package starlingv1connect
 
 import (
-	connect "connectrpc.com/connect"
+	connect "connectrpc.com/connect/v2"
 	context "context"
-	errors "errors"
 	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	http "net/http"
-	strings "strings"
+	sync "sync"
 )
-
-// This is a compile-time assertion to ensure that this generated file and the connect package are
-// compatible. If you get a compiler error that this constant is not defined, this code was
-// generated with a version of connect newer than the one compiled into your binary. You can fix the
-// problem by either regenerating this code with an older version of connect or updating the connect
-// version compiled into your binary.
-const _ = connect.IsAtLeastVersion1_13_0
 
 const (
 	// RpcServiceName is the fully-qualified name of the RpcService service.
 	RpcServiceName = "starling.v1.RpcService"
 )
 
-// These constants are the fully-qualified names of the RPCs defined in this package. They're
-// exposed at runtime as Spec.Procedure and as the final two segments of the HTTP route.
+// These constants are the procedure names of the RPCs defined in this package. They're exposed at
+// runtime as Spec.Procedure and as the final two segments of the HTTP route.
 //
 // Note that these are different from the fully-qualified method names used by
 // google.golang.org/protobuf/reflect/protoreflect. To convert from these constants to
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
-	// RpcServiceMulticallProcedure is the fully-qualified name of the RpcService's Multicall RPC.
+	// RpcServiceMulticallProcedure is the procedure name of the RpcService's Multicall RPC.
 	RpcServiceMulticallProcedure = "/starling.v1.RpcService/Multicall"
-	// RpcServiceMulticallStreamProcedure is the fully-qualified name of the RpcService's
-	// MulticallStream RPC.
+	// RpcServiceMulticallStreamProcedure is the procedure name of the RpcService's MulticallStream RPC.
 	RpcServiceMulticallStreamProcedure = "/starling.v1.RpcService/MulticallStream"
-	// RpcServiceCallProcedure is the fully-qualified name of the RpcService's Call RPC.
+	// RpcServiceCallProcedure is the procedure name of the RpcService's Call RPC.
 	RpcServiceCallProcedure = "/starling.v1.RpcService/Call"
-	// RpcServiceCastProcedure is the fully-qualified name of the RpcService's Cast RPC.
+	// RpcServiceCastProcedure is the procedure name of the RpcService's Cast RPC.
 	RpcServiceCastProcedure = "/starling.v1.RpcService/Cast"
-	// RpcServiceAbcastProcedure is the fully-qualified name of the RpcService's Abcast RPC.
+	// RpcServiceAbcastProcedure is the procedure name of the RpcService's Abcast RPC.
 	RpcServiceAbcastProcedure = "/starling.v1.RpcService/Abcast"
-	// RpcServiceSessionProcedure is the fully-qualified name of the RpcService's Session RPC.
+	// RpcServiceSessionProcedure is the procedure name of the RpcService's Session RPC.
 	RpcServiceSessionProcedure = "/starling.v1.RpcService/Session"
-	// RpcServicePollProcedure is the fully-qualified name of the RpcService's Poll RPC.
+	// RpcServicePollProcedure is the procedure name of the RpcService's Poll RPC.
 	RpcServicePollProcedure = "/starling.v1.RpcService/Poll"
-	// RpcServiceRespondProcedure is the fully-qualified name of the RpcService's Respond RPC.
+	// RpcServiceRespondProcedure is the procedure name of the RpcService's Respond RPC.
 	RpcServiceRespondProcedure = "/starling.v1.RpcService/Respond"
-	// RpcServiceListTopicsProcedure is the fully-qualified name of the RpcService's ListTopics RPC.
+	// RpcServiceListTopicsProcedure is the procedure name of the RpcService's ListTopics RPC.
 	RpcServiceListTopicsProcedure = "/starling.v1.RpcService/ListTopics"
+)
+
+var (
+	rpcServiceMulticallSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Multicall"),
+			Procedure:  RpcServiceMulticallProcedure,
+		}
+	})
+	rpcServiceMulticallStreamSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeServer,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("MulticallStream"),
+			Procedure:  RpcServiceMulticallStreamProcedure,
+		}
+	})
+	rpcServiceCallSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Call"),
+			Procedure:  RpcServiceCallProcedure,
+		}
+	})
+	rpcServiceCastSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Cast"),
+			Procedure:  RpcServiceCastProcedure,
+		}
+	})
+	rpcServiceAbcastSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Abcast"),
+			Procedure:  RpcServiceAbcastProcedure,
+		}
+	})
+	rpcServiceSessionSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeBidi,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Session"),
+			Procedure:  RpcServiceSessionProcedure,
+		}
+	})
+	rpcServicePollSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Poll"),
+			Procedure:  RpcServicePollProcedure,
+		}
+	})
+	rpcServiceRespondSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("Respond"),
+			Procedure:  RpcServiceRespondProcedure,
+		}
+	})
+	rpcServiceListTopicsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods().ByName("ListTopics"),
+			Procedure:  RpcServiceListTopicsProcedure,
+		}
+	})
 )
 
 // RpcServiceClient is a client for the starling.v1.RpcService service.
@@ -66,7 +122,7 @@ type RpcServiceClient interface {
 	Multicall(context.Context, *v1.MulticallRequest) (*v1.MulticallResponse, error)
 	// MulticallStream is a Multicall that sends each result as soon as it is known. The last message
 	// is a MulticallEnd.
-	MulticallStream(context.Context, *v1.MulticallRequest) (*connect.ServerStreamForClient[v1.MulticallStreamResponse], error)
+	MulticallStream(context.Context, *v1.MulticallRequest) (RpcServiceMulticallStreamClientStream, error)
 	// Call calls a method on one node, which is selected by name, by ID or by a key.
 	Call(context.Context, *v1.CallRequest) (*v1.CallResponse, error)
 	// Cast sends a message to a method on one node and does not wait for the node. A successful
@@ -80,7 +136,7 @@ type RpcServiceClient interface {
 	// use it. It requires gRPC, or an HTTP/1.1 upgrade to the protocol starling-session. The
 	// application must read from the stream all the time. If it does not read for 30 seconds while the
 	// sidecar has data for it, the session ends.
-	Session(context.Context) (*connect.BidiStreamForClientSimple[v1.SessionRequest, v1.SessionResponse], error)
+	Session(context.Context) (RpcServiceSessionClientStream, error)
 	// Poll waits for one request or event. With Poll and Respond an application can serve methods
 	// over HTTP/1.1.
 	Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error)
@@ -90,158 +146,67 @@ type RpcServiceClient interface {
 	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
 }
 
-// NewRpcServiceClient constructs a client for the starling.v1.RpcService service. By default, it
-// uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and sends
-// uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC() or
-// connect.WithGRPCWeb() options.
-//
-// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
-// http://api.acme.com or https://acme.com/grpc).
-func NewRpcServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) RpcServiceClient {
-	baseURL = strings.TrimRight(baseURL, "/")
-	rpcServiceMethods := v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods()
-	return &rpcServiceClient{
-		multicall: connect.NewClient[v1.MulticallRequest, v1.MulticallResponse](
-			httpClient,
-			baseURL+RpcServiceMulticallProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Multicall")),
-			connect.WithClientOptions(opts...),
-		),
-		multicallStream: connect.NewClient[v1.MulticallRequest, v1.MulticallStreamResponse](
-			httpClient,
-			baseURL+RpcServiceMulticallStreamProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("MulticallStream")),
-			connect.WithClientOptions(opts...),
-		),
-		call: connect.NewClient[v1.CallRequest, v1.CallResponse](
-			httpClient,
-			baseURL+RpcServiceCallProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Call")),
-			connect.WithClientOptions(opts...),
-		),
-		cast: connect.NewClient[v1.CastRequest, v1.CastResponse](
-			httpClient,
-			baseURL+RpcServiceCastProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Cast")),
-			connect.WithClientOptions(opts...),
-		),
-		abcast: connect.NewClient[v1.AbcastRequest, v1.AbcastResponse](
-			httpClient,
-			baseURL+RpcServiceAbcastProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Abcast")),
-			connect.WithClientOptions(opts...),
-		),
-		session: connect.NewClient[v1.SessionRequest, v1.SessionResponse](
-			httpClient,
-			baseURL+RpcServiceSessionProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Session")),
-			connect.WithClientOptions(opts...),
-		),
-		poll: connect.NewClient[v1.PollRequest, v1.PollResponse](
-			httpClient,
-			baseURL+RpcServicePollProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Poll")),
-			connect.WithClientOptions(opts...),
-		),
-		respond: connect.NewClient[v1.RespondRequest, v1.RespondResponse](
-			httpClient,
-			baseURL+RpcServiceRespondProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("Respond")),
-			connect.WithClientOptions(opts...),
-		),
-		listTopics: connect.NewClient[v1.ListTopicsRequest, v1.ListTopicsResponse](
-			httpClient,
-			baseURL+RpcServiceListTopicsProcedure,
-			connect.WithSchema(rpcServiceMethods.ByName("ListTopics")),
-			connect.WithClientOptions(opts...),
-		),
+// NewRpcServiceClient constructs a client for the starling.v1.RpcService service. Multiple service
+// clients may share a single connect.Client.
+func NewRpcServiceClient(client *connect.Client) RpcServiceClient {
+	return &rpcServiceClient{client: client}
+}
+
+// RpcServiceMulticallStreamClientStream is the client stream for the RpcService's MulticallStream
+// RPC.
+type RpcServiceMulticallStreamClientStream struct {
+	stream connect.ClientStream
+}
+
+// Receive returns the next response message from the server.
+func (s RpcServiceMulticallStreamClientStream) Receive() (*v1.MulticallStreamResponse, error) {
+	var res v1.MulticallStreamResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
 	}
+	return &res, nil
 }
 
-// rpcServiceClient implements RpcServiceClient.
-type rpcServiceClient struct {
-	multicall       *connect.Client[v1.MulticallRequest, v1.MulticallResponse]
-	multicallStream *connect.Client[v1.MulticallRequest, v1.MulticallStreamResponse]
-	call            *connect.Client[v1.CallRequest, v1.CallResponse]
-	cast            *connect.Client[v1.CastRequest, v1.CastResponse]
-	abcast          *connect.Client[v1.AbcastRequest, v1.AbcastResponse]
-	session         *connect.Client[v1.SessionRequest, v1.SessionResponse]
-	poll            *connect.Client[v1.PollRequest, v1.PollResponse]
-	respond         *connect.Client[v1.RespondRequest, v1.RespondResponse]
-	listTopics      *connect.Client[v1.ListTopicsRequest, v1.ListTopicsResponse]
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s RpcServiceMulticallStreamClientStream) Close() error {
+	return s.stream.Close()
 }
 
-// Multicall calls starling.v1.RpcService.Multicall.
-func (c *rpcServiceClient) Multicall(ctx context.Context, req *v1.MulticallRequest) (*v1.MulticallResponse, error) {
-	response, err := c.multicall.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
+// RpcServiceSessionClientStream is the client stream for the RpcService's Session RPC.
+type RpcServiceSessionClientStream struct {
+	stream connect.ClientStream
+}
+
+// SendHeaders opens the stream and flushes the request headers without a message. The first Send or
+// Receive does this implicitly.
+func (s RpcServiceSessionClientStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a request message to the server.
+func (s RpcServiceSessionClientStream) Send(req *v1.SessionRequest) error {
+	return s.stream.Send(req)
+}
+
+// CloseSend closes the request side of the stream.
+func (s RpcServiceSessionClientStream) CloseSend() error {
+	return s.stream.CloseSend()
+}
+
+// Receive returns the next response message from the server.
+func (s RpcServiceSessionClientStream) Receive() (*v1.SessionResponse, error) {
+	var res v1.SessionResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
 	}
-	return nil, err
+	return &res, nil
 }
 
-// MulticallStream calls starling.v1.RpcService.MulticallStream.
-func (c *rpcServiceClient) MulticallStream(ctx context.Context, req *v1.MulticallRequest) (*connect.ServerStreamForClient[v1.MulticallStreamResponse], error) {
-	return c.multicallStream.CallServerStream(ctx, connect.NewRequest(req))
-}
-
-// Call calls starling.v1.RpcService.Call.
-func (c *rpcServiceClient) Call(ctx context.Context, req *v1.CallRequest) (*v1.CallResponse, error) {
-	response, err := c.call.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Cast calls starling.v1.RpcService.Cast.
-func (c *rpcServiceClient) Cast(ctx context.Context, req *v1.CastRequest) (*v1.CastResponse, error) {
-	response, err := c.cast.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Abcast calls starling.v1.RpcService.Abcast.
-func (c *rpcServiceClient) Abcast(ctx context.Context, req *v1.AbcastRequest) (*v1.AbcastResponse, error) {
-	response, err := c.abcast.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Session calls starling.v1.RpcService.Session.
-func (c *rpcServiceClient) Session(ctx context.Context) (*connect.BidiStreamForClientSimple[v1.SessionRequest, v1.SessionResponse], error) {
-	return c.session.CallBidiStreamSimple(ctx)
-}
-
-// Poll calls starling.v1.RpcService.Poll.
-func (c *rpcServiceClient) Poll(ctx context.Context, req *v1.PollRequest) (*v1.PollResponse, error) {
-	response, err := c.poll.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// Respond calls starling.v1.RpcService.Respond.
-func (c *rpcServiceClient) Respond(ctx context.Context, req *v1.RespondRequest) (*v1.RespondResponse, error) {
-	response, err := c.respond.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// ListTopics calls starling.v1.RpcService.ListTopics.
-func (c *rpcServiceClient) ListTopics(ctx context.Context, req *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error) {
-	response, err := c.listTopics.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s RpcServiceSessionClientStream) Close() error {
+	return s.stream.Close()
 }
 
 // RpcServiceHandler is an implementation of the starling.v1.RpcService service.
@@ -253,7 +218,7 @@ type RpcServiceHandler interface {
 	Multicall(context.Context, *v1.MulticallRequest) (*v1.MulticallResponse, error)
 	// MulticallStream is a Multicall that sends each result as soon as it is known. The last message
 	// is a MulticallEnd.
-	MulticallStream(context.Context, *v1.MulticallRequest, *connect.ServerStream[v1.MulticallStreamResponse]) error
+	MulticallStream(context.Context, *v1.MulticallRequest, RpcServiceMulticallStreamServerStream) error
 	// Call calls a method on one node, which is selected by name, by ID or by a key.
 	Call(context.Context, *v1.CallRequest) (*v1.CallResponse, error)
 	// Cast sends a message to a method on one node and does not wait for the node. A successful
@@ -267,7 +232,7 @@ type RpcServiceHandler interface {
 	// use it. It requires gRPC, or an HTTP/1.1 upgrade to the protocol starling-session. The
 	// application must read from the stream all the time. If it does not read for 30 seconds while the
 	// sidecar has data for it, the session ends.
-	Session(context.Context, *connect.BidiStream[v1.SessionRequest, v1.SessionResponse]) error
+	Session(context.Context, RpcServiceSessionServerStream) error
 	// Poll waits for one request or event. With Poll and Respond an application can serve methods
 	// over HTTP/1.1.
 	Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error)
@@ -277,128 +242,271 @@ type RpcServiceHandler interface {
 	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
 }
 
-// NewRpcServiceHandler builds an HTTP handler from the service implementation. It returns the path
-// on which to mount the handler and the handler itself.
-//
-// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
-// and JSON codecs. They also support gzip compression.
-func NewRpcServiceHandler(svc RpcServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
-	rpcServiceMethods := v1.File_starling_v1_rpc_proto.Services().ByName("RpcService").Methods()
-	rpcServiceMulticallHandler := connect.NewUnaryHandlerSimple(
-		RpcServiceMulticallProcedure,
-		svc.Multicall,
-		connect.WithSchema(rpcServiceMethods.ByName("Multicall")),
-		connect.WithHandlerOptions(opts...),
+// RegisterRpcServiceHandler registers svc as the starling.v1.RpcService implementation on server.
+func RegisterRpcServiceHandler(server *connect.Server, svc RpcServiceHandler) {
+	adapter := rpcServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: rpcServiceMulticallSpec(), Handler: adapter.multicall},
+		connect.Method{Spec: rpcServiceMulticallStreamSpec(), Handler: adapter.multicallStream},
+		connect.Method{Spec: rpcServiceCallSpec(), Handler: adapter.call},
+		connect.Method{Spec: rpcServiceCastSpec(), Handler: adapter.cast},
+		connect.Method{Spec: rpcServiceAbcastSpec(), Handler: adapter.abcast},
+		connect.Method{Spec: rpcServiceSessionSpec(), Handler: adapter.session},
+		connect.Method{Spec: rpcServicePollSpec(), Handler: adapter.poll},
+		connect.Method{Spec: rpcServiceRespondSpec(), Handler: adapter.respond},
+		connect.Method{Spec: rpcServiceListTopicsSpec(), Handler: adapter.listTopics},
 	)
-	rpcServiceMulticallStreamHandler := connect.NewServerStreamHandlerSimple(
-		RpcServiceMulticallStreamProcedure,
-		svc.MulticallStream,
-		connect.WithSchema(rpcServiceMethods.ByName("MulticallStream")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServiceCallHandler := connect.NewUnaryHandlerSimple(
-		RpcServiceCallProcedure,
-		svc.Call,
-		connect.WithSchema(rpcServiceMethods.ByName("Call")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServiceCastHandler := connect.NewUnaryHandlerSimple(
-		RpcServiceCastProcedure,
-		svc.Cast,
-		connect.WithSchema(rpcServiceMethods.ByName("Cast")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServiceAbcastHandler := connect.NewUnaryHandlerSimple(
-		RpcServiceAbcastProcedure,
-		svc.Abcast,
-		connect.WithSchema(rpcServiceMethods.ByName("Abcast")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServiceSessionHandler := connect.NewBidiStreamHandler(
-		RpcServiceSessionProcedure,
-		svc.Session,
-		connect.WithSchema(rpcServiceMethods.ByName("Session")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServicePollHandler := connect.NewUnaryHandlerSimple(
-		RpcServicePollProcedure,
-		svc.Poll,
-		connect.WithSchema(rpcServiceMethods.ByName("Poll")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServiceRespondHandler := connect.NewUnaryHandlerSimple(
-		RpcServiceRespondProcedure,
-		svc.Respond,
-		connect.WithSchema(rpcServiceMethods.ByName("Respond")),
-		connect.WithHandlerOptions(opts...),
-	)
-	rpcServiceListTopicsHandler := connect.NewUnaryHandlerSimple(
-		RpcServiceListTopicsProcedure,
-		svc.ListTopics,
-		connect.WithSchema(rpcServiceMethods.ByName("ListTopics")),
-		connect.WithHandlerOptions(opts...),
-	)
-	return "/starling.v1.RpcService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case RpcServiceMulticallProcedure:
-			rpcServiceMulticallHandler.ServeHTTP(w, r)
-		case RpcServiceMulticallStreamProcedure:
-			rpcServiceMulticallStreamHandler.ServeHTTP(w, r)
-		case RpcServiceCallProcedure:
-			rpcServiceCallHandler.ServeHTTP(w, r)
-		case RpcServiceCastProcedure:
-			rpcServiceCastHandler.ServeHTTP(w, r)
-		case RpcServiceAbcastProcedure:
-			rpcServiceAbcastHandler.ServeHTTP(w, r)
-		case RpcServiceSessionProcedure:
-			rpcServiceSessionHandler.ServeHTTP(w, r)
-		case RpcServicePollProcedure:
-			rpcServicePollHandler.ServeHTTP(w, r)
-		case RpcServiceRespondProcedure:
-			rpcServiceRespondHandler.ServeHTTP(w, r)
-		case RpcServiceListTopicsProcedure:
-			rpcServiceListTopicsHandler.ServeHTTP(w, r)
-		default:
-			http.NotFound(w, r)
-		}
-	})
+}
+
+// RpcServiceMulticallStreamServerStream is the server stream for the RpcService's MulticallStream
+// RPC.
+type RpcServiceMulticallStreamServerStream struct {
+	stream connect.ServerStream
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s RpcServiceMulticallStreamServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s RpcServiceMulticallStreamServerStream) Send(res *v1.MulticallStreamResponse) error {
+	return s.stream.Send(res)
+}
+
+// RpcServiceSessionServerStream is the server stream for the RpcService's Session RPC.
+type RpcServiceSessionServerStream struct {
+	stream connect.ServerStream
+}
+
+// Receive returns the next request message from the client.
+func (s RpcServiceSessionServerStream) Receive() (*v1.SessionRequest, error) {
+	var req v1.SessionRequest
+	if err := s.stream.Receive(&req); err != nil {
+		return nil, err
+	}
+	return &req, nil
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s RpcServiceSessionServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s RpcServiceSessionServerStream) Send(res *v1.SessionResponse) error {
+	return s.stream.Send(res)
 }
 
 // UnimplementedRpcServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRpcServiceHandler struct{}
 
 func (UnimplementedRpcServiceHandler) Multicall(context.Context, *v1.MulticallRequest) (*v1.MulticallResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Multicall is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Multicall is not implemented")
 }
 
-func (UnimplementedRpcServiceHandler) MulticallStream(context.Context, *v1.MulticallRequest, *connect.ServerStream[v1.MulticallStreamResponse]) error {
-	return connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.MulticallStream is not implemented"))
+func (UnimplementedRpcServiceHandler) MulticallStream(context.Context, *v1.MulticallRequest, RpcServiceMulticallStreamServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.MulticallStream is not implemented")
 }
 
 func (UnimplementedRpcServiceHandler) Call(context.Context, *v1.CallRequest) (*v1.CallResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Call is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Call is not implemented")
 }
 
 func (UnimplementedRpcServiceHandler) Cast(context.Context, *v1.CastRequest) (*v1.CastResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Cast is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Cast is not implemented")
 }
 
 func (UnimplementedRpcServiceHandler) Abcast(context.Context, *v1.AbcastRequest) (*v1.AbcastResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Abcast is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Abcast is not implemented")
 }
 
-func (UnimplementedRpcServiceHandler) Session(context.Context, *connect.BidiStream[v1.SessionRequest, v1.SessionResponse]) error {
-	return connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Session is not implemented"))
+func (UnimplementedRpcServiceHandler) Session(context.Context, RpcServiceSessionServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Session is not implemented")
 }
 
 func (UnimplementedRpcServiceHandler) Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Poll is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Poll is not implemented")
 }
 
 func (UnimplementedRpcServiceHandler) Respond(context.Context, *v1.RespondRequest) (*v1.RespondResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.Respond is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.Respond is not implemented")
 }
 
 func (UnimplementedRpcServiceHandler) ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.RpcService.ListTopics is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.RpcService.ListTopics is not implemented")
+}
+
+type rpcServiceClient struct {
+	client *connect.Client
+}
+
+func (c *rpcServiceClient) Multicall(ctx context.Context, req *v1.MulticallRequest) (*v1.MulticallResponse, error) {
+	var res v1.MulticallResponse
+	if err := c.client.CallUnary(ctx, rpcServiceMulticallSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *rpcServiceClient) MulticallStream(ctx context.Context, req *v1.MulticallRequest) (RpcServiceMulticallStreamClientStream, error) {
+	stream, err := c.client.CallServerStream(ctx, rpcServiceMulticallStreamSpec(), req)
+	if err != nil {
+		return RpcServiceMulticallStreamClientStream{}, err
+	}
+	return RpcServiceMulticallStreamClientStream{stream: stream}, nil
+}
+
+func (c *rpcServiceClient) Call(ctx context.Context, req *v1.CallRequest) (*v1.CallResponse, error) {
+	var res v1.CallResponse
+	if err := c.client.CallUnary(ctx, rpcServiceCallSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *rpcServiceClient) Cast(ctx context.Context, req *v1.CastRequest) (*v1.CastResponse, error) {
+	var res v1.CastResponse
+	if err := c.client.CallUnary(ctx, rpcServiceCastSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *rpcServiceClient) Abcast(ctx context.Context, req *v1.AbcastRequest) (*v1.AbcastResponse, error) {
+	var res v1.AbcastResponse
+	if err := c.client.CallUnary(ctx, rpcServiceAbcastSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *rpcServiceClient) Session(ctx context.Context) (RpcServiceSessionClientStream, error) {
+	stream, err := c.client.CallClientStream(ctx, rpcServiceSessionSpec())
+	if err != nil {
+		return RpcServiceSessionClientStream{}, err
+	}
+	return RpcServiceSessionClientStream{stream: stream}, nil
+}
+
+func (c *rpcServiceClient) Poll(ctx context.Context, req *v1.PollRequest) (*v1.PollResponse, error) {
+	var res v1.PollResponse
+	if err := c.client.CallUnary(ctx, rpcServicePollSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *rpcServiceClient) Respond(ctx context.Context, req *v1.RespondRequest) (*v1.RespondResponse, error) {
+	var res v1.RespondResponse
+	if err := c.client.CallUnary(ctx, rpcServiceRespondSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *rpcServiceClient) ListTopics(ctx context.Context, req *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error) {
+	var res v1.ListTopicsResponse
+	if err := c.client.CallUnary(ctx, rpcServiceListTopicsSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+type rpcServiceHandler struct{ svc RpcServiceHandler }
+
+func (h rpcServiceHandler) multicall(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.MulticallRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Multicall(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h rpcServiceHandler) multicallStream(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.MulticallRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	return h.svc.MulticallStream(ctx, &req, RpcServiceMulticallStreamServerStream{stream: stream})
+}
+
+func (h rpcServiceHandler) call(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.CallRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Call(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h rpcServiceHandler) cast(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.CastRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Cast(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h rpcServiceHandler) abcast(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.AbcastRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Abcast(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h rpcServiceHandler) session(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	return h.svc.Session(ctx, RpcServiceSessionServerStream{stream: stream})
+}
+
+func (h rpcServiceHandler) poll(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.PollRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Poll(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h rpcServiceHandler) respond(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.RespondRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.Respond(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h rpcServiceHandler) listTopics(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ListTopicsRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ListTopics(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
 }

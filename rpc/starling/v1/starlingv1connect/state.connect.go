@@ -7,63 +7,128 @@
 package starlingv1connect
 
 import (
-	connect "connectrpc.com/connect"
+	connect "connectrpc.com/connect/v2"
 	context "context"
-	errors "errors"
 	v1 "github.com/starlingmesh/starling/rpc/starling/v1"
-	http "net/http"
-	strings "strings"
+	sync "sync"
 )
-
-// This is a compile-time assertion to ensure that this generated file and the connect package are
-// compatible. If you get a compiler error that this constant is not defined, this code was
-// generated with a version of connect newer than the one compiled into your binary. You can fix the
-// problem by either regenerating this code with an older version of connect or updating the connect
-// version compiled into your binary.
-const _ = connect.IsAtLeastVersion1_13_0
 
 const (
 	// StateServiceName is the fully-qualified name of the StateService service.
 	StateServiceName = "starling.v1.StateService"
 )
 
-// These constants are the fully-qualified names of the RPCs defined in this package. They're
-// exposed at runtime as Spec.Procedure and as the final two segments of the HTTP route.
+// These constants are the procedure names of the RPCs defined in this package. They're exposed at
+// runtime as Spec.Procedure and as the final two segments of the HTTP route.
 //
 // Note that these are different from the fully-qualified method names used by
 // google.golang.org/protobuf/reflect/protoreflect. To convert from these constants to
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
-	// StateServiceListBucketsProcedure is the fully-qualified name of the StateService's ListBuckets
-	// RPC.
+	// StateServiceListBucketsProcedure is the procedure name of the StateService's ListBuckets RPC.
 	StateServiceListBucketsProcedure = "/starling.v1.StateService/ListBuckets"
-	// StateServiceListEntriesProcedure is the fully-qualified name of the StateService's ListEntries
-	// RPC.
+	// StateServiceListEntriesProcedure is the procedure name of the StateService's ListEntries RPC.
 	StateServiceListEntriesProcedure = "/starling.v1.StateService/ListEntries"
-	// StateServiceWatchEntriesProcedure is the fully-qualified name of the StateService's WatchEntries
-	// RPC.
+	// StateServiceWatchEntriesProcedure is the procedure name of the StateService's WatchEntries RPC.
 	StateServiceWatchEntriesProcedure = "/starling.v1.StateService/WatchEntries"
-	// StateServiceAwaitEntriesProcedure is the fully-qualified name of the StateService's AwaitEntries
-	// RPC.
+	// StateServiceAwaitEntriesProcedure is the procedure name of the StateService's AwaitEntries RPC.
 	StateServiceAwaitEntriesProcedure = "/starling.v1.StateService/AwaitEntries"
-	// StateServiceListConflictsProcedure is the fully-qualified name of the StateService's
-	// ListConflicts RPC.
+	// StateServiceListConflictsProcedure is the procedure name of the StateService's ListConflicts RPC.
 	StateServiceListConflictsProcedure = "/starling.v1.StateService/ListConflicts"
-	// StateServicePutEntryProcedure is the fully-qualified name of the StateService's PutEntry RPC.
+	// StateServicePutEntryProcedure is the procedure name of the StateService's PutEntry RPC.
 	StateServicePutEntryProcedure = "/starling.v1.StateService/PutEntry"
-	// StateServiceAddToEntryProcedure is the fully-qualified name of the StateService's AddToEntry RPC.
+	// StateServiceAddToEntryProcedure is the procedure name of the StateService's AddToEntry RPC.
 	StateServiceAddToEntryProcedure = "/starling.v1.StateService/AddToEntry"
-	// StateServiceRestoreCounterProcedure is the fully-qualified name of the StateService's
-	// RestoreCounter RPC.
-	StateServiceRestoreCounterProcedure = "/starling.v1.StateService/RestoreCounter"
-	// StateServiceDeleteEntryProcedure is the fully-qualified name of the StateService's DeleteEntry
+	// StateServiceRestoreCounterProcedure is the procedure name of the StateService's RestoreCounter
 	// RPC.
+	StateServiceRestoreCounterProcedure = "/starling.v1.StateService/RestoreCounter"
+	// StateServiceDeleteEntryProcedure is the procedure name of the StateService's DeleteEntry RPC.
 	StateServiceDeleteEntryProcedure = "/starling.v1.StateService/DeleteEntry"
-	// StateServiceHoldEntryProcedure is the fully-qualified name of the StateService's HoldEntry RPC.
+	// StateServiceHoldEntryProcedure is the procedure name of the StateService's HoldEntry RPC.
 	StateServiceHoldEntryProcedure = "/starling.v1.StateService/HoldEntry"
-	// StateServiceLeadProcedure is the fully-qualified name of the StateService's Lead RPC.
+	// StateServiceLeadProcedure is the procedure name of the StateService's Lead RPC.
 	StateServiceLeadProcedure = "/starling.v1.StateService/Lead"
+)
+
+var (
+	stateServiceListBucketsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("ListBuckets"),
+			Procedure:  StateServiceListBucketsProcedure,
+		}
+	})
+	stateServiceListEntriesSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("ListEntries"),
+			Procedure:  StateServiceListEntriesProcedure,
+		}
+	})
+	stateServiceWatchEntriesSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeServer,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("WatchEntries"),
+			Procedure:  StateServiceWatchEntriesProcedure,
+		}
+	})
+	stateServiceAwaitEntriesSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("AwaitEntries"),
+			Procedure:  StateServiceAwaitEntriesProcedure,
+		}
+	})
+	stateServiceListConflictsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("ListConflicts"),
+			Procedure:  StateServiceListConflictsProcedure,
+		}
+	})
+	stateServicePutEntrySpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("PutEntry"),
+			Procedure:  StateServicePutEntryProcedure,
+		}
+	})
+	stateServiceAddToEntrySpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("AddToEntry"),
+			Procedure:  StateServiceAddToEntryProcedure,
+		}
+	})
+	stateServiceRestoreCounterSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("RestoreCounter"),
+			Procedure:  StateServiceRestoreCounterProcedure,
+		}
+	})
+	stateServiceDeleteEntrySpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("DeleteEntry"),
+			Procedure:  StateServiceDeleteEntryProcedure,
+		}
+	})
+	stateServiceHoldEntrySpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeServer,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("HoldEntry"),
+			Procedure:  StateServiceHoldEntryProcedure,
+		}
+	})
+	stateServiceLeadSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeServer,
+			Schema:     v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods().ByName("Lead"),
+			Procedure:  StateServiceLeadProcedure,
+		}
+	})
 )
 
 // StateServiceClient is a client for the starling.v1.StateService service.
@@ -74,7 +139,7 @@ type StateServiceClient interface {
 	ListEntries(context.Context, *v1.ListEntriesRequest) (*v1.ListEntriesResponse, error)
 	// WatchEntries sends all entries of a bucket, and then each change. A slow watcher can miss
 	// intermediate values, but never the last one.
-	WatchEntries(context.Context, *v1.WatchEntriesRequest) (*connect.ServerStreamForClient[v1.WatchEntriesResponse], error)
+	WatchEntries(context.Context, *v1.WatchEntriesRequest) (StateServiceWatchEntriesClientStream, error)
 	// AwaitEntries returns the changes since an earlier response. If there are none, it waits.
 	AwaitEntries(context.Context, *v1.AwaitEntriesRequest) (*v1.WatchEntriesResponse, error)
 	// ListConflicts returns the keys with different values, because nodes have written them without having
@@ -95,194 +160,79 @@ type StateServiceClient interface {
 	// HoldEntry writes an entry and sends one response. The entry exists as long as the request is open,
 	// so it disappears when the application ends. If several applications of a node hold a key, it has the
 	// latest of their values, and stays until all of them have ended.
-	HoldEntry(context.Context, *v1.HoldEntryRequest) (*connect.ServerStreamForClient[v1.HoldEntryResponse], error)
+	HoldEntry(context.Context, *v1.HoldEntryRequest) (StateServiceHoldEntryClientStream, error)
 	// Lead applies for a role that one application in the cluster has, and sends a response each time it
 	// gets or loses the role. While the application has the role, the response is repeated every second, see
 	// `valid_seconds`. The application gives the role back by ending the request. Each side of a partition has
 	// a leader. There can also be two while an application that has lost the role is still ending its work.
-	Lead(context.Context, *v1.LeadRequest) (*connect.ServerStreamForClient[v1.LeadResponse], error)
+	Lead(context.Context, *v1.LeadRequest) (StateServiceLeadClientStream, error)
 }
 
-// NewStateServiceClient constructs a client for the starling.v1.StateService service. By default,
-// it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and
-// sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC()
-// or connect.WithGRPCWeb() options.
-//
-// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
-// http://api.acme.com or https://acme.com/grpc).
-func NewStateServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) StateServiceClient {
-	baseURL = strings.TrimRight(baseURL, "/")
-	stateServiceMethods := v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods()
-	return &stateServiceClient{
-		listBuckets: connect.NewClient[v1.ListBucketsRequest, v1.ListBucketsResponse](
-			httpClient,
-			baseURL+StateServiceListBucketsProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("ListBuckets")),
-			connect.WithClientOptions(opts...),
-		),
-		listEntries: connect.NewClient[v1.ListEntriesRequest, v1.ListEntriesResponse](
-			httpClient,
-			baseURL+StateServiceListEntriesProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("ListEntries")),
-			connect.WithClientOptions(opts...),
-		),
-		watchEntries: connect.NewClient[v1.WatchEntriesRequest, v1.WatchEntriesResponse](
-			httpClient,
-			baseURL+StateServiceWatchEntriesProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("WatchEntries")),
-			connect.WithClientOptions(opts...),
-		),
-		awaitEntries: connect.NewClient[v1.AwaitEntriesRequest, v1.WatchEntriesResponse](
-			httpClient,
-			baseURL+StateServiceAwaitEntriesProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("AwaitEntries")),
-			connect.WithClientOptions(opts...),
-		),
-		listConflicts: connect.NewClient[v1.ListConflictsRequest, v1.ListConflictsResponse](
-			httpClient,
-			baseURL+StateServiceListConflictsProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("ListConflicts")),
-			connect.WithClientOptions(opts...),
-		),
-		putEntry: connect.NewClient[v1.PutEntryRequest, v1.PutEntryResponse](
-			httpClient,
-			baseURL+StateServicePutEntryProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("PutEntry")),
-			connect.WithClientOptions(opts...),
-		),
-		addToEntry: connect.NewClient[v1.AddToEntryRequest, v1.AddToEntryResponse](
-			httpClient,
-			baseURL+StateServiceAddToEntryProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("AddToEntry")),
-			connect.WithClientOptions(opts...),
-		),
-		restoreCounter: connect.NewClient[v1.RestoreCounterRequest, v1.RestoreCounterResponse](
-			httpClient,
-			baseURL+StateServiceRestoreCounterProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("RestoreCounter")),
-			connect.WithClientOptions(opts...),
-		),
-		deleteEntry: connect.NewClient[v1.DeleteEntryRequest, v1.DeleteEntryResponse](
-			httpClient,
-			baseURL+StateServiceDeleteEntryProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("DeleteEntry")),
-			connect.WithClientOptions(opts...),
-		),
-		holdEntry: connect.NewClient[v1.HoldEntryRequest, v1.HoldEntryResponse](
-			httpClient,
-			baseURL+StateServiceHoldEntryProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("HoldEntry")),
-			connect.WithClientOptions(opts...),
-		),
-		lead: connect.NewClient[v1.LeadRequest, v1.LeadResponse](
-			httpClient,
-			baseURL+StateServiceLeadProcedure,
-			connect.WithSchema(stateServiceMethods.ByName("Lead")),
-			connect.WithClientOptions(opts...),
-		),
+// NewStateServiceClient constructs a client for the starling.v1.StateService service. Multiple
+// service clients may share a single connect.Client.
+func NewStateServiceClient(client *connect.Client) StateServiceClient {
+	return &stateServiceClient{client: client}
+}
+
+// StateServiceWatchEntriesClientStream is the client stream for the StateService's WatchEntries
+// RPC.
+type StateServiceWatchEntriesClientStream struct {
+	stream connect.ClientStream
+}
+
+// Receive returns the next response message from the server.
+func (s StateServiceWatchEntriesClientStream) Receive() (*v1.WatchEntriesResponse, error) {
+	var res v1.WatchEntriesResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
 	}
+	return &res, nil
 }
 
-// stateServiceClient implements StateServiceClient.
-type stateServiceClient struct {
-	listBuckets    *connect.Client[v1.ListBucketsRequest, v1.ListBucketsResponse]
-	listEntries    *connect.Client[v1.ListEntriesRequest, v1.ListEntriesResponse]
-	watchEntries   *connect.Client[v1.WatchEntriesRequest, v1.WatchEntriesResponse]
-	awaitEntries   *connect.Client[v1.AwaitEntriesRequest, v1.WatchEntriesResponse]
-	listConflicts  *connect.Client[v1.ListConflictsRequest, v1.ListConflictsResponse]
-	putEntry       *connect.Client[v1.PutEntryRequest, v1.PutEntryResponse]
-	addToEntry     *connect.Client[v1.AddToEntryRequest, v1.AddToEntryResponse]
-	restoreCounter *connect.Client[v1.RestoreCounterRequest, v1.RestoreCounterResponse]
-	deleteEntry    *connect.Client[v1.DeleteEntryRequest, v1.DeleteEntryResponse]
-	holdEntry      *connect.Client[v1.HoldEntryRequest, v1.HoldEntryResponse]
-	lead           *connect.Client[v1.LeadRequest, v1.LeadResponse]
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s StateServiceWatchEntriesClientStream) Close() error {
+	return s.stream.Close()
 }
 
-// ListBuckets calls starling.v1.StateService.ListBuckets.
-func (c *stateServiceClient) ListBuckets(ctx context.Context, req *v1.ListBucketsRequest) (*v1.ListBucketsResponse, error) {
-	response, err := c.listBuckets.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
+// StateServiceHoldEntryClientStream is the client stream for the StateService's HoldEntry RPC.
+type StateServiceHoldEntryClientStream struct {
+	stream connect.ClientStream
+}
+
+// Receive returns the next response message from the server.
+func (s StateServiceHoldEntryClientStream) Receive() (*v1.HoldEntryResponse, error) {
+	var res v1.HoldEntryResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
 	}
-	return nil, err
+	return &res, nil
 }
 
-// ListEntries calls starling.v1.StateService.ListEntries.
-func (c *stateServiceClient) ListEntries(ctx context.Context, req *v1.ListEntriesRequest) (*v1.ListEntriesResponse, error) {
-	response, err := c.listEntries.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s StateServiceHoldEntryClientStream) Close() error {
+	return s.stream.Close()
+}
+
+// StateServiceLeadClientStream is the client stream for the StateService's Lead RPC.
+type StateServiceLeadClientStream struct {
+	stream connect.ClientStream
+}
+
+// Receive returns the next response message from the server.
+func (s StateServiceLeadClientStream) Receive() (*v1.LeadResponse, error) {
+	var res v1.LeadResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
 	}
-	return nil, err
+	return &res, nil
 }
 
-// WatchEntries calls starling.v1.StateService.WatchEntries.
-func (c *stateServiceClient) WatchEntries(ctx context.Context, req *v1.WatchEntriesRequest) (*connect.ServerStreamForClient[v1.WatchEntriesResponse], error) {
-	return c.watchEntries.CallServerStream(ctx, connect.NewRequest(req))
-}
-
-// AwaitEntries calls starling.v1.StateService.AwaitEntries.
-func (c *stateServiceClient) AwaitEntries(ctx context.Context, req *v1.AwaitEntriesRequest) (*v1.WatchEntriesResponse, error) {
-	response, err := c.awaitEntries.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// ListConflicts calls starling.v1.StateService.ListConflicts.
-func (c *stateServiceClient) ListConflicts(ctx context.Context, req *v1.ListConflictsRequest) (*v1.ListConflictsResponse, error) {
-	response, err := c.listConflicts.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// PutEntry calls starling.v1.StateService.PutEntry.
-func (c *stateServiceClient) PutEntry(ctx context.Context, req *v1.PutEntryRequest) (*v1.PutEntryResponse, error) {
-	response, err := c.putEntry.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// AddToEntry calls starling.v1.StateService.AddToEntry.
-func (c *stateServiceClient) AddToEntry(ctx context.Context, req *v1.AddToEntryRequest) (*v1.AddToEntryResponse, error) {
-	response, err := c.addToEntry.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// RestoreCounter calls starling.v1.StateService.RestoreCounter.
-func (c *stateServiceClient) RestoreCounter(ctx context.Context, req *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error) {
-	response, err := c.restoreCounter.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// DeleteEntry calls starling.v1.StateService.DeleteEntry.
-func (c *stateServiceClient) DeleteEntry(ctx context.Context, req *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error) {
-	response, err := c.deleteEntry.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
-// HoldEntry calls starling.v1.StateService.HoldEntry.
-func (c *stateServiceClient) HoldEntry(ctx context.Context, req *v1.HoldEntryRequest) (*connect.ServerStreamForClient[v1.HoldEntryResponse], error) {
-	return c.holdEntry.CallServerStream(ctx, connect.NewRequest(req))
-}
-
-// Lead calls starling.v1.StateService.Lead.
-func (c *stateServiceClient) Lead(ctx context.Context, req *v1.LeadRequest) (*connect.ServerStreamForClient[v1.LeadResponse], error) {
-	return c.lead.CallServerStream(ctx, connect.NewRequest(req))
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s StateServiceLeadClientStream) Close() error {
+	return s.stream.Close()
 }
 
 // StateServiceHandler is an implementation of the starling.v1.StateService service.
@@ -293,7 +243,7 @@ type StateServiceHandler interface {
 	ListEntries(context.Context, *v1.ListEntriesRequest) (*v1.ListEntriesResponse, error)
 	// WatchEntries sends all entries of a bucket, and then each change. A slow watcher can miss
 	// intermediate values, but never the last one.
-	WatchEntries(context.Context, *v1.WatchEntriesRequest, *connect.ServerStream[v1.WatchEntriesResponse]) error
+	WatchEntries(context.Context, *v1.WatchEntriesRequest, StateServiceWatchEntriesServerStream) error
 	// AwaitEntries returns the changes since an earlier response. If there are none, it waits.
 	AwaitEntries(context.Context, *v1.AwaitEntriesRequest) (*v1.WatchEntriesResponse, error)
 	// ListConflicts returns the keys with different values, because nodes have written them without having
@@ -314,160 +264,336 @@ type StateServiceHandler interface {
 	// HoldEntry writes an entry and sends one response. The entry exists as long as the request is open,
 	// so it disappears when the application ends. If several applications of a node hold a key, it has the
 	// latest of their values, and stays until all of them have ended.
-	HoldEntry(context.Context, *v1.HoldEntryRequest, *connect.ServerStream[v1.HoldEntryResponse]) error
+	HoldEntry(context.Context, *v1.HoldEntryRequest, StateServiceHoldEntryServerStream) error
 	// Lead applies for a role that one application in the cluster has, and sends a response each time it
 	// gets or loses the role. While the application has the role, the response is repeated every second, see
 	// `valid_seconds`. The application gives the role back by ending the request. Each side of a partition has
 	// a leader. There can also be two while an application that has lost the role is still ending its work.
-	Lead(context.Context, *v1.LeadRequest, *connect.ServerStream[v1.LeadResponse]) error
+	Lead(context.Context, *v1.LeadRequest, StateServiceLeadServerStream) error
 }
 
-// NewStateServiceHandler builds an HTTP handler from the service implementation. It returns the
-// path on which to mount the handler and the handler itself.
-//
-// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
-// and JSON codecs. They also support gzip compression.
-func NewStateServiceHandler(svc StateServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
-	stateServiceMethods := v1.File_starling_v1_state_proto.Services().ByName("StateService").Methods()
-	stateServiceListBucketsHandler := connect.NewUnaryHandlerSimple(
-		StateServiceListBucketsProcedure,
-		svc.ListBuckets,
-		connect.WithSchema(stateServiceMethods.ByName("ListBuckets")),
-		connect.WithHandlerOptions(opts...),
+// RegisterStateServiceHandler registers svc as the starling.v1.StateService implementation on
+// server.
+func RegisterStateServiceHandler(server *connect.Server, svc StateServiceHandler) {
+	adapter := stateServiceHandler{svc: svc}
+	server.Register(
+		connect.Method{Spec: stateServiceListBucketsSpec(), Handler: adapter.listBuckets},
+		connect.Method{Spec: stateServiceListEntriesSpec(), Handler: adapter.listEntries},
+		connect.Method{Spec: stateServiceWatchEntriesSpec(), Handler: adapter.watchEntries},
+		connect.Method{Spec: stateServiceAwaitEntriesSpec(), Handler: adapter.awaitEntries},
+		connect.Method{Spec: stateServiceListConflictsSpec(), Handler: adapter.listConflicts},
+		connect.Method{Spec: stateServicePutEntrySpec(), Handler: adapter.putEntry},
+		connect.Method{Spec: stateServiceAddToEntrySpec(), Handler: adapter.addToEntry},
+		connect.Method{Spec: stateServiceRestoreCounterSpec(), Handler: adapter.restoreCounter},
+		connect.Method{Spec: stateServiceDeleteEntrySpec(), Handler: adapter.deleteEntry},
+		connect.Method{Spec: stateServiceHoldEntrySpec(), Handler: adapter.holdEntry},
+		connect.Method{Spec: stateServiceLeadSpec(), Handler: adapter.lead},
 	)
-	stateServiceListEntriesHandler := connect.NewUnaryHandlerSimple(
-		StateServiceListEntriesProcedure,
-		svc.ListEntries,
-		connect.WithSchema(stateServiceMethods.ByName("ListEntries")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceWatchEntriesHandler := connect.NewServerStreamHandlerSimple(
-		StateServiceWatchEntriesProcedure,
-		svc.WatchEntries,
-		connect.WithSchema(stateServiceMethods.ByName("WatchEntries")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceAwaitEntriesHandler := connect.NewUnaryHandlerSimple(
-		StateServiceAwaitEntriesProcedure,
-		svc.AwaitEntries,
-		connect.WithSchema(stateServiceMethods.ByName("AwaitEntries")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceListConflictsHandler := connect.NewUnaryHandlerSimple(
-		StateServiceListConflictsProcedure,
-		svc.ListConflicts,
-		connect.WithSchema(stateServiceMethods.ByName("ListConflicts")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServicePutEntryHandler := connect.NewUnaryHandlerSimple(
-		StateServicePutEntryProcedure,
-		svc.PutEntry,
-		connect.WithSchema(stateServiceMethods.ByName("PutEntry")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceAddToEntryHandler := connect.NewUnaryHandlerSimple(
-		StateServiceAddToEntryProcedure,
-		svc.AddToEntry,
-		connect.WithSchema(stateServiceMethods.ByName("AddToEntry")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceRestoreCounterHandler := connect.NewUnaryHandlerSimple(
-		StateServiceRestoreCounterProcedure,
-		svc.RestoreCounter,
-		connect.WithSchema(stateServiceMethods.ByName("RestoreCounter")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceDeleteEntryHandler := connect.NewUnaryHandlerSimple(
-		StateServiceDeleteEntryProcedure,
-		svc.DeleteEntry,
-		connect.WithSchema(stateServiceMethods.ByName("DeleteEntry")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceHoldEntryHandler := connect.NewServerStreamHandlerSimple(
-		StateServiceHoldEntryProcedure,
-		svc.HoldEntry,
-		connect.WithSchema(stateServiceMethods.ByName("HoldEntry")),
-		connect.WithHandlerOptions(opts...),
-	)
-	stateServiceLeadHandler := connect.NewServerStreamHandlerSimple(
-		StateServiceLeadProcedure,
-		svc.Lead,
-		connect.WithSchema(stateServiceMethods.ByName("Lead")),
-		connect.WithHandlerOptions(opts...),
-	)
-	return "/starling.v1.StateService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case StateServiceListBucketsProcedure:
-			stateServiceListBucketsHandler.ServeHTTP(w, r)
-		case StateServiceListEntriesProcedure:
-			stateServiceListEntriesHandler.ServeHTTP(w, r)
-		case StateServiceWatchEntriesProcedure:
-			stateServiceWatchEntriesHandler.ServeHTTP(w, r)
-		case StateServiceAwaitEntriesProcedure:
-			stateServiceAwaitEntriesHandler.ServeHTTP(w, r)
-		case StateServiceListConflictsProcedure:
-			stateServiceListConflictsHandler.ServeHTTP(w, r)
-		case StateServicePutEntryProcedure:
-			stateServicePutEntryHandler.ServeHTTP(w, r)
-		case StateServiceAddToEntryProcedure:
-			stateServiceAddToEntryHandler.ServeHTTP(w, r)
-		case StateServiceRestoreCounterProcedure:
-			stateServiceRestoreCounterHandler.ServeHTTP(w, r)
-		case StateServiceDeleteEntryProcedure:
-			stateServiceDeleteEntryHandler.ServeHTTP(w, r)
-		case StateServiceHoldEntryProcedure:
-			stateServiceHoldEntryHandler.ServeHTTP(w, r)
-		case StateServiceLeadProcedure:
-			stateServiceLeadHandler.ServeHTTP(w, r)
-		default:
-			http.NotFound(w, r)
-		}
-	})
+}
+
+// StateServiceWatchEntriesServerStream is the server stream for the StateService's WatchEntries
+// RPC.
+type StateServiceWatchEntriesServerStream struct {
+	stream connect.ServerStream
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s StateServiceWatchEntriesServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s StateServiceWatchEntriesServerStream) Send(res *v1.WatchEntriesResponse) error {
+	return s.stream.Send(res)
+}
+
+// StateServiceHoldEntryServerStream is the server stream for the StateService's HoldEntry RPC.
+type StateServiceHoldEntryServerStream struct {
+	stream connect.ServerStream
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s StateServiceHoldEntryServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s StateServiceHoldEntryServerStream) Send(res *v1.HoldEntryResponse) error {
+	return s.stream.Send(res)
+}
+
+// StateServiceLeadServerStream is the server stream for the StateService's Lead RPC.
+type StateServiceLeadServerStream struct {
+	stream connect.ServerStream
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s StateServiceLeadServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s StateServiceLeadServerStream) Send(res *v1.LeadResponse) error {
+	return s.stream.Send(res)
 }
 
 // UnimplementedStateServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedStateServiceHandler struct{}
 
 func (UnimplementedStateServiceHandler) ListBuckets(context.Context, *v1.ListBucketsRequest) (*v1.ListBucketsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.ListBuckets is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.ListBuckets is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) ListEntries(context.Context, *v1.ListEntriesRequest) (*v1.ListEntriesResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.ListEntries is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.ListEntries is not implemented")
 }
 
-func (UnimplementedStateServiceHandler) WatchEntries(context.Context, *v1.WatchEntriesRequest, *connect.ServerStream[v1.WatchEntriesResponse]) error {
-	return connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.WatchEntries is not implemented"))
+func (UnimplementedStateServiceHandler) WatchEntries(context.Context, *v1.WatchEntriesRequest, StateServiceWatchEntriesServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.WatchEntries is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) AwaitEntries(context.Context, *v1.AwaitEntriesRequest) (*v1.WatchEntriesResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.AwaitEntries is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.AwaitEntries is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) ListConflicts(context.Context, *v1.ListConflictsRequest) (*v1.ListConflictsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.ListConflicts is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.ListConflicts is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) PutEntry(context.Context, *v1.PutEntryRequest) (*v1.PutEntryResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.PutEntry is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.PutEntry is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) AddToEntry(context.Context, *v1.AddToEntryRequest) (*v1.AddToEntryResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.AddToEntry is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.AddToEntry is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) RestoreCounter(context.Context, *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.RestoreCounter is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.RestoreCounter is not implemented")
 }
 
 func (UnimplementedStateServiceHandler) DeleteEntry(context.Context, *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.DeleteEntry is not implemented"))
+	return nil, connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.DeleteEntry is not implemented")
 }
 
-func (UnimplementedStateServiceHandler) HoldEntry(context.Context, *v1.HoldEntryRequest, *connect.ServerStream[v1.HoldEntryResponse]) error {
-	return connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.HoldEntry is not implemented"))
+func (UnimplementedStateServiceHandler) HoldEntry(context.Context, *v1.HoldEntryRequest, StateServiceHoldEntryServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.HoldEntry is not implemented")
 }
 
-func (UnimplementedStateServiceHandler) Lead(context.Context, *v1.LeadRequest, *connect.ServerStream[v1.LeadResponse]) error {
-	return connect.NewError(connect.CodeUnimplemented, errors.New("starling.v1.StateService.Lead is not implemented"))
+func (UnimplementedStateServiceHandler) Lead(context.Context, *v1.LeadRequest, StateServiceLeadServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "starling.v1.StateService.Lead is not implemented")
+}
+
+type stateServiceClient struct {
+	client *connect.Client
+}
+
+func (c *stateServiceClient) ListBuckets(ctx context.Context, req *v1.ListBucketsRequest) (*v1.ListBucketsResponse, error) {
+	var res v1.ListBucketsResponse
+	if err := c.client.CallUnary(ctx, stateServiceListBucketsSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) ListEntries(ctx context.Context, req *v1.ListEntriesRequest) (*v1.ListEntriesResponse, error) {
+	var res v1.ListEntriesResponse
+	if err := c.client.CallUnary(ctx, stateServiceListEntriesSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) WatchEntries(ctx context.Context, req *v1.WatchEntriesRequest) (StateServiceWatchEntriesClientStream, error) {
+	stream, err := c.client.CallServerStream(ctx, stateServiceWatchEntriesSpec(), req)
+	if err != nil {
+		return StateServiceWatchEntriesClientStream{}, err
+	}
+	return StateServiceWatchEntriesClientStream{stream: stream}, nil
+}
+
+func (c *stateServiceClient) AwaitEntries(ctx context.Context, req *v1.AwaitEntriesRequest) (*v1.WatchEntriesResponse, error) {
+	var res v1.WatchEntriesResponse
+	if err := c.client.CallUnary(ctx, stateServiceAwaitEntriesSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) ListConflicts(ctx context.Context, req *v1.ListConflictsRequest) (*v1.ListConflictsResponse, error) {
+	var res v1.ListConflictsResponse
+	if err := c.client.CallUnary(ctx, stateServiceListConflictsSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) PutEntry(ctx context.Context, req *v1.PutEntryRequest) (*v1.PutEntryResponse, error) {
+	var res v1.PutEntryResponse
+	if err := c.client.CallUnary(ctx, stateServicePutEntrySpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) AddToEntry(ctx context.Context, req *v1.AddToEntryRequest) (*v1.AddToEntryResponse, error) {
+	var res v1.AddToEntryResponse
+	if err := c.client.CallUnary(ctx, stateServiceAddToEntrySpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) RestoreCounter(ctx context.Context, req *v1.RestoreCounterRequest) (*v1.RestoreCounterResponse, error) {
+	var res v1.RestoreCounterResponse
+	if err := c.client.CallUnary(ctx, stateServiceRestoreCounterSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) DeleteEntry(ctx context.Context, req *v1.DeleteEntryRequest) (*v1.DeleteEntryResponse, error) {
+	var res v1.DeleteEntryResponse
+	if err := c.client.CallUnary(ctx, stateServiceDeleteEntrySpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *stateServiceClient) HoldEntry(ctx context.Context, req *v1.HoldEntryRequest) (StateServiceHoldEntryClientStream, error) {
+	stream, err := c.client.CallServerStream(ctx, stateServiceHoldEntrySpec(), req)
+	if err != nil {
+		return StateServiceHoldEntryClientStream{}, err
+	}
+	return StateServiceHoldEntryClientStream{stream: stream}, nil
+}
+
+func (c *stateServiceClient) Lead(ctx context.Context, req *v1.LeadRequest) (StateServiceLeadClientStream, error) {
+	stream, err := c.client.CallServerStream(ctx, stateServiceLeadSpec(), req)
+	if err != nil {
+		return StateServiceLeadClientStream{}, err
+	}
+	return StateServiceLeadClientStream{stream: stream}, nil
+}
+
+type stateServiceHandler struct{ svc StateServiceHandler }
+
+func (h stateServiceHandler) listBuckets(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ListBucketsRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ListBuckets(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) listEntries(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ListEntriesRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ListEntries(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) watchEntries(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.WatchEntriesRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	return h.svc.WatchEntries(ctx, &req, StateServiceWatchEntriesServerStream{stream: stream})
+}
+
+func (h stateServiceHandler) awaitEntries(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.AwaitEntriesRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.AwaitEntries(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) listConflicts(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.ListConflictsRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.ListConflicts(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) putEntry(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.PutEntryRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.PutEntry(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) addToEntry(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.AddToEntryRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.AddToEntry(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) restoreCounter(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.RestoreCounterRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.RestoreCounter(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) deleteEntry(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.DeleteEntryRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.DeleteEntry(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h stateServiceHandler) holdEntry(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.HoldEntryRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	return h.svc.HoldEntry(ctx, &req, StateServiceHoldEntryServerStream{stream: stream})
+}
+
+func (h stateServiceHandler) lead(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.LeadRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	return h.svc.Lead(ctx, &req, StateServiceLeadServerStream{stream: stream})
 }
