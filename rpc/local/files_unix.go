@@ -13,3 +13,8 @@ func connectionsLimit() int {
 	}
 	return min(connectionsMax, max(int(min(files.Cur, 4*connectionsMax))/4, 1))
 }
+
+// keepPrivate closes a socket to other users before it has a name, whatever the umask is. Only Linux supports that.
+func keepPrivate(_, _ string, c syscall.RawConn) error {
+	return c.Control(func(fd uintptr) { _ = syscall.Fchmod(int(fd), 0o600) })
+}

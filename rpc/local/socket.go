@@ -85,11 +85,6 @@ func listen(ctx context.Context, s *Socket) (*socketFile, error) {
 	return &socketFile{UnixListener: unixLn, path: s.Path, self: info}, nil
 }
 
-// keepPrivate closes a socket to other users before it has a name, whatever the umask is. Only Linux supports that.
-func keepPrivate(_, _ string, c syscall.RawConn) error {
-	return c.Control(func(fd uintptr) { _ = syscall.Fchmod(int(fd), 0o600) })
-}
-
 // permissions returns the permissions of the socket.
 func (s *Socket) permissions() fs.FileMode {
 	return cmp.Or(s.Mode, 0o666)
