@@ -10,7 +10,7 @@ import (
 func TestEachSeedCountsOnce(t *testing.T) {
 	seed := func(host, addr string, alive bool, use discovery.Use) discovery.Explained {
 		return discovery.Explained{
-			Candidate: discovery.Candidate{Host: host, Addrs: []string{addr}}, Alive: alive, Use: use,
+			Host: host, Addrs: []string{addr}, Alive: alive, Use: use,
 			Evidence: []discovery.Evidence{{Source: "static"}},
 		}
 	}
@@ -40,7 +40,7 @@ func TestASeedThatWasRemovedFromItsListDoesNotCount(t *testing.T) {
 	now := time.Unix(1000, 0)
 	seed := func(addr string, last time.Time) discovery.Explained {
 		evidence := []discovery.Evidence{{Source: "file", Last: last}}
-		return discovery.Explained{Candidate: discovery.Candidate{Addrs: []string{addr}}, Evidence: evidence}
+		return discovery.Explained{Addrs: []string{addr}, Evidence: evidence}
 	}
 	l := listingOf([]discovery.Source{{Name: "file", SelfOptional: true}}, discovery.Snapshot{
 		Sources:    []discovery.Health{{LastSuccess: now}},

@@ -16,7 +16,7 @@ type places struct {
 }
 
 func newPlaces(t *testing.T, n int) *places {
-	return &places{t: t, now: time.Unix(1000, 0), pendingConns: pendingConns{max: n, patience: time.Second, bySource: map[netip.Prefix]int{}}}
+	return &places{t: t, now: time.Unix(1000, 0), max: n, patience: time.Second, bySource: map[netip.Prefix]int{}}
 }
 
 // comes adds a connection from an address. It returns the connection, and the one that was removed for it.

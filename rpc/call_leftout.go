@@ -56,7 +56,7 @@ func (c *call) noteLeftOut(leftOut instances.LeftOut) {
 
 // LeftOut returns the instances that a call without options would leave out, and what a user can do about them.
 func (s *Service) LeftOut() (names []string, problem string) {
-	leftOut := s.Instances().LeftOut(time.Now(), &instances.Selector{Selector: protocol.Selector{Draining: true}})
+	leftOut := s.Instances().LeftOut(time.Now(), &instances.Selector{Draining: true})
 	if len(leftOut.Instances) == 0 {
 		return nil, ""
 	}

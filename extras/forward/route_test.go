@@ -11,8 +11,8 @@ import (
 )
 
 func TestAPathCannotLeaveTheRoute(t *testing.T) {
-	root := endpoint{Route: Route{Subpaths: true}, target: "/"}
-	site := endpoint{Route: Route{Subpaths: true}, target: "/site/"}
+	root := endpoint{Subpaths: true, target: "/"}
+	site := endpoint{Subpaths: true, target: "/site/"}
 	want := func(e *endpoint, path, target string) {
 		t.Helper()
 		if got, err := e.join(path); got != target || (err != nil) != (target == "") {

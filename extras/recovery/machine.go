@@ -145,7 +145,7 @@ func (m *Machine) add(now time.Time, missed Mark) {
 		return
 	}
 	if k == nil {
-		k = &mark{Mark: Mark{Key: missed.Key}}
+		k = &mark{Key: missed.Key}
 		m.remember(k)
 	}
 	k.Mark = k.plus(missed)

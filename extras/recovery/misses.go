@@ -197,7 +197,7 @@ func (m *Machine) markOf(
 ) (missed Mark, isCovered bool) {
 	recovery := recoveryOf(now, m.settings.of(roster, method), i.Name)
 	missed = Mark{
-		Key: Key{Instance: i.Name, Recovery: recovery}, IsPod: isPod(i) || (i.Member != nil && terminates(i.Member)),
+		Instance: i.Name, Recovery: recovery, IsPod: isPod(i) || (i.Member != nil && terminates(i.Member)),
 		Callers: map[string]int{m.self.Name: 1}, Methods: []string{method}, IsForAll: isForAll,
 		Since: now.Round(0), // without the monotonic clock, so that all nodes sort the marks alike
 	}

@@ -127,7 +127,7 @@ func (m *Machine) overtake(v *view, flush Key) {
 func (m *Machine) flushAgain(now time.Time, reload Mark) {
 	for _, recovery := range reload.Then {
 		m.add(now, Mark{
-			Key: Key{Instance: reload.Instance, Recovery: recovery}, IsPod: reload.IsPod, IsForAll: reload.IsForAll,
+			Instance: reload.Instance, Recovery: recovery, IsPod: reload.IsPod, IsForAll: reload.IsForAll,
 			Callers: reload.Callers, Methods: []string{reload.Recovery}, Since: now.Round(0),
 		})
 	}

@@ -189,7 +189,7 @@ func (s *solo) newProcess(name string) *protocol.Member {
 	copy(e.ID[:], fmt.Sprintf("%s %03d", name, s.serial))
 	m := &protocol.Member{Entry: e, Status: protocol.StatusAlive, Since: s.now}
 	caching(m)
-	with(repeatingRoute, ExecutorGroup, AdopterGroup, ListsGroup)(m)
+	with(repeatingRoute, ExecutorGroup)(m)
 	return m
 }
 
@@ -243,7 +243,7 @@ func (s *solo) forget(name string) {
 func (s *solo) call(results ...Result) *Call {
 	s.serial++
 	c := &Call{Method: "purge", Began: s.now, Table: s.table(), Selector: &instances.Selector{}, Results: results}
-	c.Request = &Request{Request: protocol.Request{Method: "purge", Payload: fmt.Appendf(nil, "/%04d", s.serial)}}
+	c.Request = &Request{Method: "purge", Payload: fmt.Appendf(nil, "/%04d", s.serial)}
 	for _, m := range s.roster.Members {
 		hasResult := slices.ContainsFunc(results, func(r Result) bool { return r.Name == m.Entry.Name })
 		if !hasResult && receives(m, "purge") {

@@ -84,7 +84,7 @@ func TestFindings(t *testing.T) {
 		{"not joined", func(f *Facts) { f.Links, f.Members, f.Contacts = 0, 1, several(1, Rejected) }, "10.0.0.2:7827: outcome"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Facts{Now: now, Self: "node-1", State: State{Links: 2, Members: 3, Expect: 1}, Nodes: []Node{
+			f := Facts{Now: now, Self: "node-1", Links: 2, Members: 3, Expect: 1, Nodes: []Node{
 				{Name: "node-1", Addrs: []string{"10.0.0.1:7827"}}, {Name: "node-2", Addrs: []string{"10.0.0.2:7827"}}, {Name: "node-3", Addrs: []string{"10.0.0.3:7827"}},
 			}}
 			c.change(&f)
@@ -107,7 +107,8 @@ func TestFindings(t *testing.T) {
 }
 
 func TestAFindingNamesTheNodesThatHaveTheProblem(t *testing.T) {
-	f := Facts{Now: time.Unix(built, 0), Self: "a", State: State{Links: 2, Members: 3, Expect: 1}, Clocks: []Clock{{Name: "b"}, {Name: "c", Ahead: time.Hour}, {Name: "d"}}, Nodes: []Node{
+	clocks := []Clock{{Name: "b"}, {Name: "c", Ahead: time.Hour}, {Name: "d"}}
+	f := Facts{Now: time.Unix(built, 0), Self: "a", Links: 2, Members: 3, Expect: 1, Clocks: clocks, Nodes: []Node{
 		{Name: "a", Addrs: []string{"1"}}, {Name: "b", Addrs: []string{"2"}, UnreachedBy: []string{"a"}}, {Name: "c", Addrs: []string{"3"}}, {Name: "d", Addrs: []string{"3"}},
 	}}
 	got := map[string]string{}
@@ -133,7 +134,7 @@ func TestTheEntriesAreNotReportedAsSavedBesideAProblemOfTheirFolder(t *testing.T
 }
 
 func TestANodeWithoutAnAddressNeverBecomesReadyAndSaysWhy(t *testing.T) {
-	f := Facts{State: State{Up: time.Hour, Members: 1, NoAddress: "no address in the subnet"}}
+	f := Facts{Up: time.Hour, Members: 1, NoAddress: "no address in the subnet"}
 	for f.Links = range 2 {
 		f.WasReady = f.Links > 0
 		status, findings := Check(f)
@@ -146,7 +147,7 @@ func TestANodeWithoutAnAddressNeverBecomesReadyAndSaysWhy(t *testing.T) {
 
 func TestATruncatedResponseIsANote(t *testing.T) {
 	found := discovery.Snapshot{Sources: []discovery.Health{{Source: "dns", Truncated: true}}}
-	status, findings := Check(Facts{State: State{Sources: sourcesOf(found)}})
+	status, findings := Check(Facts{Sources: sourcesOf(found)})
 	isNote := func(f Finding) bool { return f.OK && f.Fix != "" && strings.Contains(f.Saw, "truncated") }
 	if !status.Ready || !slices.ContainsFunc(findings, isNote) {
 		t.Errorf("%+v, %+v", status, findings)
@@ -156,7 +157,7 @@ func TestATruncatedResponseIsANote(t *testing.T) {
 func TestAMachineWithoutAnInterfaceBlamesNoFirewall(t *testing.T) {
 	for addr, want := range map[string]string{"10.0.0.2:7827": noInterface.Fix, "127.0.0.2:7827": "check firewalls"} {
 		silent := Contact{Addr: addr, Outcome: Absent, Means: "no response", Fix: "check firewalls"}
-		f := Facts{State: State{Up: time.Hour, Members: 1, Contacts: []Contact{silent}}, HasOnlyLoopback: true}
+		f := Facts{Up: time.Hour, Members: 1, Contacts: []Contact{silent}, HasOnlyLoopback: true}
 		f.Now = time.Now()
 
 		_, findings := Check(f)

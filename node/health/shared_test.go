@@ -22,7 +22,7 @@ func TestOnlyAnOwnEntryWithAddressesOfOtherMachinesGetsANote(t *testing.T) {
 		"entry of another node":   {use: discovery.UseContact, addrs: []string{far, "203.0.113.3:1"}},
 		"no longer listed":        {use: discovery.UseSelf, addrs: []string{owned, far}, isGone: true},
 	} {
-		entry := discovery.Explained{Candidate: discovery.Candidate{Addrs: c.addrs}, Use: c.use, Listed: !c.isGone}
+		entry := discovery.Explained{Addrs: c.addrs, Use: c.use, Listed: !c.isGone}
 
 		got := sharedEntryNote([]discovery.Explained{entry}, []string{advertised}, func(a string) bool { return a == owned })
 

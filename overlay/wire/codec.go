@@ -22,7 +22,7 @@ type codec struct {
 }
 
 func appending(b []byte, frame code) codec {
-	return codec{writing: true, writer: writer{out: append(b, byte(frame)), frame: frame}}
+	return codec{writing: true, out: append(b, byte(frame)), frame: frame}
 }
 
 func parsing(frame []byte) codec {

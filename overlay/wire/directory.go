@@ -210,7 +210,7 @@ func (c *codec) tombstoneFields(t *protocol.Tombstone) {
 // where Append panics.
 func AppendStatement(b []byte, s protocol.Statement) (all []byte, err error) {
 	defer caught(b, &all, &err)
-	c := codec{writing: true, writer: writer{out: b, frame: codeSyncRecords}}
+	c := codec{writing: true, out: b, frame: codeSyncRecords}
 	switch s := s.(type) {
 	case *protocol.Entry:
 		c.entryFields(s)

@@ -106,7 +106,7 @@ func (p *Pool) Open(cfg Config, host Host) *Queue {
 	q := &Queue{cfg: cfg, host: host, pool: p, backlogs: map[string]*backlog{}, missed: map[string]*starlingv1.Event{}}
 	q.Load.Limit, q.Load.Application, q.Load.IsMemoryShort = cfg.Limit, cfg.Application, p.isShort
 	if !cfg.Isolates {
-		q.backlogs[""] = &backlog{Account: flow.Account{ProgressMin: SharedProgress}}
+		q.backlogs[""] = &backlog{ProgressMin: SharedProgress}
 	}
 	p.queues = append(p.queues, q)
 	return q

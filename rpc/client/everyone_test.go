@@ -74,20 +74,6 @@ func TestAHandlerCannotBeForOneAndForAll(t *testing.T) {
 	}
 }
 
-func TestOnlyARecoveryNeedsRevision11(t *testing.T) {
-	for revision, isTooOld := range map[uint32]bool{10: true, 11: false} {
-		c := (&successors{manner: manner{revision: revision}}).dial(t.Context(), t, false)
-
-		err := c.HandleWith(t.Context(), "delete", client.HandlerOptions{Recover: "clear"}, echo)
-
-		if hasCode(err, "SIDECAR_TOO_OLD") != isTooOld || (err != nil) != isTooOld {
-			t.Errorf("revision %d: got %v, want SIDECAR_TOO_OLD only below 11", revision, err)
-		}
-		succeeds(t, c.Handle(t.Context(), "clear", echo))
-		succeeds(t, c.HandleWith(t.Context(), "job", client.HandlerOptions{OneApplication: true}, echo))
-	}
-}
-
 func TestAHandlerGetsTheRecoveryThatItNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.Start(t, nodetest.Options{Nodes: 2})

@@ -61,7 +61,7 @@ func (d *driver) broadcast(l line) {
 		}
 		b = (*plain)(&r)
 	case "header":
-		to := &targets{nodes: l.list("to"), Selector: protocol.Selector{NotSelf: l.has("others"), Zone: l.options["zone"]}}
+		to := &targets{nodes: l.list("to"), NotSelf: l.has("others"), Zone: l.options["zone"]}
 		if l.has("by-id") {
 			to.nodes = []string{d.roster.Self.String()}
 		}
@@ -109,7 +109,7 @@ func (d *driver) dispatch(l line) {
 		q.positions[protocol.TopicStream(l.topic())] = l.number("n", 1)
 		r = encodeSignal(q)
 	case "hold":
-		n := flow.Notice{Source: flow.Source{Address: l.topic()}, Allow: int(l.number("allow", 0)), Release: l.has("release")}
+		n := flow.Notice{Address: l.topic(), Allow: int(l.number("allow", 0)), Release: l.has("release")}
 		r = encodeSignal(hold{n, 1, "shop"})
 	}
 	if err := UnpackCount(&r); err != nil {

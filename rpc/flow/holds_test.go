@@ -11,7 +11,7 @@ import (
 var (
 	receiver = Holder{Node: slow}
 	plain    = Message{Address: "busy"}
-	response = Message{Address: "busy", Urgency: Urgency{HasBacklog: true}}
+	response = Message{Address: "busy", HasBacklog: true}
 )
 
 // heldWith returns the holds of a sender that has received some notices for the topic busy.
@@ -89,7 +89,7 @@ func TestAHoldThatHasExpiredBeginsWithoutItsOldCharges(t *testing.T) {
 }
 
 func TestOnlyOneOverdueMessagePassesForEachNotice(t *testing.T) {
-	m := Message{Address: "busy", Urgency: Urgency{IsOverdue: true}}
+	m := Message{Address: "busy", IsOverdue: true}
 	want(t, "chunks next to a reserve for others", heldWith(Notice{HasRoom: true, Reserve: mark}).sendAll(start, m), 1)
 	m.HasBacklog = true
 	want(t, "chunks of a handler without a reserve", heldWith(Notice{HasRoom: true}).sendAll(start, m), 1)
@@ -98,7 +98,7 @@ func TestOnlyOneOverdueMessagePassesForEachNotice(t *testing.T) {
 func TestHoldsHaveALimit(t *testing.T) {
 	var h Holds
 	for n := range rune(holdsMax) {
-		h.Notice(start, receiver, Notice{Source: Source{Address: string(n)}})
+		h.Notice(start, receiver, Notice{Address: string(n)})
 	}
 	h.Notice(start, receiver, Notice{Source: busy})
 	want(t, "the wait for an early hold", h.waitOf(Message{Address: "a"}), Patience)

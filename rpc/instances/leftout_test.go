@@ -30,7 +30,7 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 	m[39].Entry.Zone = "b"
 	table := Compare(at, roster, &List{})
 	all := &Selector{}
-	zone := &Selector{Selector: protocol.Selector{Zone: "b"}}
+	zone := &Selector{Zone: "b"}
 	var cache LeftOutCache
 	want := func(s *Selector, count int, first string) {
 		if l := cache.Of(at, table, s); l.Count() != count || len(l.Names()) != min(count, 16) || l.Names()[0] != first {
@@ -56,7 +56,7 @@ func TestMoreNamesStaySortedAndLimited(t *testing.T) {
 func TestACallThatNamesItsNodesLeavesOutNone(t *testing.T) {
 	table := tableWith(nil, dead(2, "b"))
 	var cache LeftOutCache
-	named := &Selector{Selector: protocol.Selector{IDs: []peer.ID{{2}}}}
+	named := &Selector{IDs: []peer.ID{{2}}}
 
 	expect(t, "a call to all", cache.Of(now, table, &Selector{}).Count(), 1)
 	expect(t, "a call to b", cache.Of(now, table, named).Count()+len(table.Unselected(now, named)), 0)

@@ -36,11 +36,11 @@ func TestAnInstanceThatNeverJoinedIsSelectedByItsRecord(t *testing.T) {
 	selected := func(s Selector) string { return namesOf(tableWith(records{r}).Select(now, &s)) }
 
 	expect(t, "any zone", selected(Selector{}), "a w-2!")
-	expect(t, "its zone", selected(Selector{Selector: protocol.Selector{Zone: "east"}}), "w-2!")
-	expect(t, "another zone", selected(Selector{Selector: protocol.Selector{Zone: "west"}}), "")
+	expect(t, "its zone", selected(Selector{Zone: "east"}), "w-2!")
+	expect(t, "another zone", selected(Selector{Zone: "west"}), "")
 	expect(t, "another value", selected(Selector{Labels: map[string]string{"tier": "web"}}), "")
 	expect(t, "an empty label that it lacks", selected(Selector{Labels: map[string]string{"other": ""}}), "")
-	expect(t, "named nodes", selected(Selector{Selector: protocol.Selector{IDs: []peer.ID{{1}, {7}}}}), "a")
+	expect(t, "named nodes", selected(Selector{IDs: []peer.ID{{1}, {7}}}), "a")
 }
 
 func TestMembersOutsideOfKubernetesDoNotSpeakForAnAddress(t *testing.T) {
@@ -52,7 +52,7 @@ func TestMembersOutsideOfKubernetesDoNotSpeakForAnAddress(t *testing.T) {
 func TestANameStandsForTheNextSidecarAndAnIDDoesNot(t *testing.T) {
 	old, next := stopped(2, "b"), alive(3, "b")
 	table := tableWith(records{address(3)}, old, next)
-	s := &Selector{Selector: protocol.Selector{IDs: []peer.ID{old.Entry.ID}}}
+	s := &Selector{IDs: []peer.ID{old.Entry.ID}}
 	expect(t, "by name", table.Select(now, s)[0].Member, next)
 
 	s.Processes = map[string]*protocol.Member{"b": old}

@@ -59,7 +59,7 @@ func tableWith(list records, others ...*protocol.Member) *Table {
 	return tableOfHosts(&List{Records: list, At: now}, others...)
 }
 
-func servingM() *Selector { return &Selector{Selector: protocol.Selector{Handler: "m"}} }
+func servingM() *Selector { return &Selector{Handler: "m"} }
 
 // namesOf marks missing instances with a !.
 func namesOf(list []*Instance) string {

@@ -76,8 +76,8 @@ func contentTypes(kind string, prefixes ...string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(kind, p) })
 }
 
-// method returns the description of a method, or an error that lists what exists. It returns nil for the reflection of gRPC,
-// which has no description.
+// method returns the description of a method, or an error that lists what exists. It returns nil for the
+// reflection of gRPC, which has no description.
 func (s *Server) method(service, name string) (protoreflect.MethodDescriptor, *api.Error) {
 	if !slices.Contains(s.services, service) {
 		return nil, api.Errorf(api.APIMethodUnknown, "no service %.80q; send a POST request to /SERVICE/METHOD, where SERVICE is one of %s", service, strings.Join(s.services, ", "))

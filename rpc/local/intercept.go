@@ -80,8 +80,8 @@ func received(ctx context.Context, header *connect.Header, m any) {
 	addTraceContext(metadata, header)
 }
 
-// addTraceContext adds the W3C trace context of the HTTP or gRPC request to the metadata of a call, unless the request has its own. It
-// omits a header that does not fit or is not UTF-8, because tracing must not make a call fail.
+// addTraceContext adds the W3C trace context of the HTTP or gRPC request to the metadata of a call, unless the
+// request has its own. It omits a header that does not fit or is not UTF-8, because tracing must not make a call fail.
 func addTraceContext(metadata *map[string]string, header *connect.Header) {
 	if (*metadata)["traceparent"] != "" {
 		return
@@ -100,7 +100,8 @@ func addTraceContext(metadata *map[string]string, header *connect.Header) {
 	}
 }
 
-// traceState combines the tracestate headers. If they are too long, it removes whole members from the end, as W3C Trace Context requires.
+// traceState combines the tracestate headers. If they are too long, it removes whole members from the end, as W3C
+// Trace Context requires.
 func traceState(header *connect.Header) string {
 	state := strings.Join(header.Values("tracestate"), ",")
 	if len(state) > protocol.MaxValue {

@@ -3,7 +3,6 @@ package local
 import (
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -79,18 +78,22 @@ func TestASocketThatIsGivenToItsUserAdmitsNoOther(t *testing.T) {
 	}
 }
 
+func traceHeader(parent string, states ...string) *connect.Header {
+	header := &connect.Header{}
+	header.Set("Traceparent", parent)
+	for _, state := range states {
+		header.Add("Tracestate", state)
+	}
+	return header
+}
+
 func TestAllTracestateHeadersArePassedOn(t *testing.T) {
 	long := "b=" + strings.Repeat("x", 1018)
 	for want, headers := range map[string][]string{
 		"a=1,b=2,c=3": {"a=1", "b=2,c=3"}, "a=1," + long: {"a=1", long, "c=3"}, "a=1": {"a=1", long + "x"}, "": {long + "too long"},
 	} {
 		var metadata map[string]string
-		header := &connect.Header{}
-		header.Set("Traceparent", "00-1")
-		for _, value := range headers {
-			header.Add("Tracestate", value)
-		}
-		addTraceContext(&metadata, header)
+		addTraceContext(&metadata, traceHeader("00-1", headers...))
 		if got := metadata["tracestate"]; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -100,7 +103,7 @@ func TestAllTracestateHeadersArePassedOn(t *testing.T) {
 func TestATraceHeaderThatIsNotUTF8IsOmitted(t *testing.T) {
 	for parent, want := range map[string]int{"00-1": 1, "caf\xe9": 0} {
 		var metadata map[string]string
-		addTraceContext(&metadata, http.Header{"Traceparent": {parent}, "Tracestate": {"shop=caf\xe9"}})
+		addTraceContext(&metadata, traceHeader(parent, "shop=caf\xe9"))
 		if len(metadata) != want {
 			t.Errorf("got %q, want %d entries", metadata, want)
 		}

@@ -47,7 +47,8 @@ type members struct{ *rpc.Service }
 
 // WatchMembers sends the members and then their changes.
 func (m members) WatchMembers(
-	ctx context.Context, _ *starlingv1.WatchMembersRequest, out starlingv1connect.MembershipServiceWatchMembersServerStream,
+	ctx context.Context, _ *starlingv1.WatchMembersRequest,
+	out starlingv1connect.MembershipServiceWatchMembersServerStream,
 ) error {
 	return m.Members.Watch(ctx, out.Send)
 }

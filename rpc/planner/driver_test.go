@@ -88,7 +88,7 @@ func (r *running) abandon(now time.Time) {
 
 func newDriver() *driver {
 	return &driver{
-		cluster: cluster{now: epoch}, roundTime: 10 * time.Millisecond, forgotten: map[peer.ID]bool{},
+		now: epoch, roundTime: 10 * time.Millisecond, forgotten: map[peer.ID]bool{},
 		received: map[string][]uint64{}, machine: Machine{WaitingMax: 100},
 	}
 }
@@ -105,7 +105,7 @@ func (d *driver) say(c *story, format string, args ...any) {
 }
 
 func (d *driver) start(r Request) *story {
-	c := &story{Call: Call{Request: r}, results: map[string]int{}, asked: map[string]int{}}
+	c := &story{Request: r, results: map[string]int{}, asked: map[string]int{}}
 	var start protocol.StartCall
 	c.Select(d.situation(), &start)
 	d.calls = append(d.calls, c)

@@ -89,7 +89,7 @@ func TestARoundNamesNoMoreTargetsThanTheWireAllows(t *testing.T) {
 		roster.Members = append(roster.Members, &protocol.Member{Entry: e, Status: protocol.StatusAlive})
 	}
 	s := &Situation{Now: epoch, Table: instances.Compare(epoch, roster, &instances.List{}), Stops: &instances.Stops{}}
-	c := &Call{Request: Request{Timeout: time.Second, Rolling: &Rolling{Size: 100, IsPercent: true}}, Started: epoch}
+	c := &Call{Timeout: time.Second, Rolling: &Rolling{Size: 100, IsPercent: true}, Started: epoch}
 	c.Select(s, &protocol.StartCall{})
 
 	var m Machine

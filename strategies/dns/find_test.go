@@ -38,7 +38,7 @@ func (z zone) query(_ context.Context, server, name string, k kind) (answer, err
 }
 
 func addressesOf(ttl time.Duration, ips ...string) result {
-	r := result{answer: answer{ttl: ttl}}
+	r := result{ttl: ttl}
 	for _, ip := range ips {
 		r.addrs = append(r.addrs, netip.MustParseAddr(ip))
 	}
@@ -47,7 +47,7 @@ func addressesOf(ttl time.Duration, ips ...string) result {
 
 // targetsOf returns SRV records with the port 1. A target can have addresses in the response, as in "a=10.0.0.1".
 func targetsOf(ttl time.Duration, targets ...string) result {
-	r := result{answer: answer{ttl: ttl, glue: map[string][]netip.Addr{}}}
+	r := result{ttl: ttl, glue: map[string][]netip.Addr{}}
 	for _, text := range targets {
 		words := strings.Split(text, "=")
 		r.srvs = append(r.srvs, service{target: words[0], port: 1})
@@ -125,7 +125,7 @@ var (
 	first  = addressesOf(0, "10.0.0.1")
 	second = addressesOf(0, "10.0.0.2")
 	sixth  = addressesOf(0, "fd00::6")
-	bare   = result{answer: answer{bare: true}}
+	bare   = result{bare: true}
 )
 
 // roundCase is the first round of a source.

@@ -187,7 +187,7 @@ func fromServiceAccount(c *Config) (config *rest.Config, namespace string, err e
 	name, _ := userfile.ReadSecret(filepath.Join(c.ServiceAccount, "namespace")) // without the file, namespaces is required
 	return &rest.Config{
 		Host:            "https://" + net.JoinHostPort(host, port),
-		TLSClientConfig: rest.TLSClientConfig{CAFile: ca},
+		CAFile:          ca,
 		BearerTokenFile: token,
 	}, name, nil
 }

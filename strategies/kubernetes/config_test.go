@@ -91,7 +91,7 @@ func TestSidecarsShareAChannelIfTheyGetTheSamePods(t *testing.T) {
 	if channel("", "pay") == usual || channel("port: 1", "shop") == usual {
 		t.Error("sidecars with other pods or addresses have the same channel")
 	}
-	// Sidecars of 0.15.0 forward endpoint slices as this one does, but pods without their labels.
+	// Sidecars of the previous release use these channels too.
 	if pods := channel(podsOfCart, "shop"); !strings.Contains(usual, "/2/") || !strings.Contains(pods, "/3/") {
 		t.Errorf("the channels are %s and %s", usual, pods)
 	}

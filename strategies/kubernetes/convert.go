@@ -143,10 +143,9 @@ func (c *converter) add(pods []pod, d *details) []pod {
 			}
 		}
 	}
-	p := pod{Candidate: discovery.Candidate{
+	p := pod{
 		Key: d.uid, Host: d.name, Ready: tri(d.ready), Serving: tri(d.serving), Terminating: tri(d.terminating), Labels: map[string]string{},
-		PodLabels: d.labels,
-	}}
+		PodLabels: d.labels}
 	if p.Key == "" { // an endpoint that is not a pod
 		p.Key = netip.AddrPortFrom(ips[0], uint16(d.port)).String()
 	}

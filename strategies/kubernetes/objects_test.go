@@ -14,11 +14,9 @@ import (
 // sliceOf returns an endpoint slice of the Service cart with a pod for each address.
 func sliceOf(name string, ips ...string) *discoveryv1.EndpointSlice {
 	s := &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name, Namespace: "shop", Labels: map[string]string{discoveryv1.LabelServiceName: "cart", "app": "cart"},
-			ManagedFields: []metav1.ManagedFieldsEntry{
-				{Manager: "endpointslice-controller", FieldsV1: metav1.NewFieldsV1("{}")},
-			},
+		Name: name, Namespace: "shop", Labels: map[string]string{discoveryv1.LabelServiceName: "cart", "app": "cart"},
+		ManagedFields: []metav1.ManagedFieldsEntry{
+			{Manager: "endpointslice-controller", FieldsV1: metav1.NewFieldsV1("{}")},
 		},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Name: new("metrics"), Port: new(int32(9100))}, {Name: new("starling"), Port: new(int32(7827)), Protocol: new(corev1.ProtocolTCP)}},
@@ -39,10 +37,8 @@ func sliceOf(name string, ips ...string) *discoveryv1.EndpointSlice {
 // podAt returns a running pod of the app cart.
 func podAt(name string, ips ...string) *corev1.Pod {
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name, Namespace: "shop", UID: types.UID("uid-" + name),
-			Labels: map[string]string{"app": "cart", labelReplicaSet: "v1", corev1.LabelTopologyZone: "zone-a"},
-		},
+		Name: name, Namespace: "shop", UID: types.UID("uid-" + name),
+		Labels: map[string]string{"app": "cart", labelReplicaSet: "v1", corev1.LabelTopologyZone: "zone-a"},
 		Spec: corev1.PodSpec{
 			NodeName: "node-1", Hostname: name, Subdomain: "cart",
 			Containers:     []corev1.Container{{Name: "app", Image: "app:1", Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 80}}}},

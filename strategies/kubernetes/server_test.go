@@ -256,7 +256,7 @@ func (s *server) status(w http.ResponseWriter, code int, reason metav1.StatusRea
 	w.Header().Set("Content-Type", runtime.ContentTypeProtobuf)
 	w.WriteHeader(code)
 	_, _ = w.Write(s.encode(&metav1.Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusFailure,
+		APIVersion: "v1", Kind: "Status", Status: metav1.StatusFailure,
 		Code: int32(code), Reason: reason, Message: text,
 	}))
 }
@@ -291,9 +291,9 @@ func selects(r *http.Request, o runtime.Object) bool {
 
 func (s *server) list(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
-	var list runtime.Object = &discoveryv1.EndpointSliceList{ListMeta: metav1.ListMeta{ResourceVersion: strconv.Itoa(s.version)}}
+	var list runtime.Object = &discoveryv1.EndpointSliceList{ResourceVersion: strconv.Itoa(s.version)}
 	if strings.HasSuffix(r.URL.Path, "/"+Pods) {
-		list = &corev1.PodList{ListMeta: metav1.ListMeta{ResourceVersion: strconv.Itoa(s.version)}}
+		list = &corev1.PodList{ResourceVersion: strconv.Itoa(s.version)}
 	}
 	if err := meta.SetList(list, s.selected(r)); err != nil {
 		panic(err)

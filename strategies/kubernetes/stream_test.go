@@ -265,8 +265,8 @@ func TestAWatcherThatIsStartedAgainReadsAllPodsAndKeepsNoneMeanwhile(t *testing.
 func TestAnUpdateWithPodsHasAVersionAndALimitedNumberOfSkippedOnes(t *testing.T) {
 	w := &watcher{version: "not a number", objects: map[string][]pod{}}
 	for i := range skippedMax + 1 {
-		p := pod{why: "it has no port"}
-		p.Key = ip(i)
+		p := pod{why: "it has no port",
+			Key: ip(i)}
 		w.objects[p.Key] = []pod{p}
 	}
 	if u := w.update(nil); u.Version != 1 || len(u.Skipped) != skippedMax {

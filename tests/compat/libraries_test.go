@@ -36,16 +36,12 @@ func TestThePythonLibraryKeepsItsNames(t *testing.T) {
 	begin(t)
 	compare(t, 500, func(t *testing.T, v version) surface {
 		source := filepath.Join(v.tree, "clients/python/src")
-		s := readPython(t, v.python(t), source, "starlingmesh", "starlingmesh.aio", "starlingmesh.testing")
-		// The changelog announces this default: a handler is for each worker.
-		delete(s.Offers, "starlingmesh.App.handle(applications) default")
-		delete(s.Offers, "starlingmesh.aio.App.handle(applications) default")
-		return s
+		return readPython(t, v.python(t), source, "starlingmesh", "starlingmesh.aio", "starlingmesh.testing")
 	})
 }
 
 func TestBreaksOfAPythonLibraryAreFound(t *testing.T) {
-	begin(t)
+	beginLong(t)
 	const sample = "class App:\n  node: str\n  def call(self, method, value=None, *, timeout=5): ...\n"
 	tryPlants(t, sample, by(func(t *testing.T, source string) surface {
 		return readPython(t, old.python(t), filepath.Dir(write(t, t.TempDir(), "m.py", source)), "m")
@@ -168,7 +164,7 @@ func typeBreaks(t *testing.T, was, now string, modules ...string) []string {
 	write(t, dir, "kept.d.ts", version{tree: "testdata"}.read(t, "kept.d.ts"))
 	write(t, dir, "package.json", `{"type": "module"}`)
 	write(t, dir, "tsconfig.json", `{"files": ["check.ts", "kept.d.ts"], "compilerOptions": {"strict": true, "noEmit": true, "skipLibCheck": true,
-		"module": "nodenext", "target": "es2022", "lib": ["es2023", "esnext.disposable"], "types": ["node"]}}`)
+		"module": "nodenext", "target": "esnext", "lib": ["esnext"], "types": ["node"]}}`)
 	dependencies := filepath.Join(must(nodeModules(old))(t), "node_modules")
 	check(t, os.Symlink(dependencies, filepath.Join(dir, "node_modules")))
 	if _, err := run(nil, filepath.Join(dependencies, ".bin/tsc"), "--pretty", "-p", dir).text(); err != nil {
@@ -208,7 +204,7 @@ func assertions(was, now string, isValue bool) string {
 }
 
 func TestBreaksOfANodeLibraryAreFound(t *testing.T) {
-	begin(t)
+	beginLong(t)
 	const sample = `interface CallOptions { timeout?: number; confirm?: 'node' | 'handler' }
 declare class App {
   #private;

@@ -56,7 +56,6 @@ type schema struct {
 	Enum                 []any
 	Pattern              string
 	Minimum, Maximum     *float64
-	Deprecated           bool
 	Required             []string
 	Properties           map[string]*schema
 	AdditionalProperties *schema
@@ -86,13 +85,12 @@ func schemaBreaks(t *testing.T, was, now string) []string {
 	return narrowed("", &a, &b)
 }
 
-// narrowed returns the ways in which now rejects a document that was accepts. A nil schema accepts everything. What
-// was marks as deprecated may be gone.
+// narrowed returns the ways in which now rejects a document that was accepts. A nil schema accepts everything.
 func narrowed(path string, was, now *schema) []string {
 	if was == nil {
 		was = &schema{}
 	}
-	if now == nil || was.never || was.Deprecated {
+	if now == nil || was.never {
 		return nil
 	}
 	var found []string
@@ -115,7 +113,7 @@ func narrowed(path string, was, now *schema) []string {
 	for key, below := range was.Properties {
 		if next, ok := now.Properties[key]; ok {
 			found = append(found, narrowed(path+"."+key, below, next)...)
-		} else if !below.Deprecated {
+		} else {
 			found = append(found, path+"."+key+" is missing")
 		}
 	}
@@ -164,7 +162,6 @@ func TestBreaksOfASchemaAreFound(t *testing.T) {
 	const sample = `{"required": ["peers"], "properties": {
 "peers": {"type": "integer", "minimum": 2, "maximum": 9},
 "level": {"enum": ["info", "debug"]},
-"seeds": {"deprecated": true},
 "tags": {"additionalProperties": true},
 "sources": {"items": {"oneOf": [{"properties": {"kind": {"const": "dns"}, "names": {}}}, {"properties": {"kind": {"const": "file"}}}]}}}}`
 	tryPlants(t, sample, schemaBreaks, []plant{
@@ -177,7 +174,6 @@ func TestBreaksOfASchemaAreFound(t *testing.T) {
 		{`true`, `false`, ".tags.* is no longer allowed"},
 		{`"names"`, `"hosts"`, ".sources[].names is missing"},
 		{`"file"`, `"path"`, ".sources[].kind now allows only"},
-		{`"seeds": {"deprecated": true},`, ``, ""},
 		{`"integer"`, `["number", "string"]`, ""},
 		{`"debug"`, `"debug", "warn"`, ""},
 		{`"oneOf": [`, `"oneOf": [{"properties": {"kind": {"const": "exec"}}}, `, ""},

@@ -59,7 +59,8 @@ func TestEntriesAndRolesOfAKilledSidecarEnd(t *testing.T) {
 		t.Helper()
 		w.Await(fmt.Sprintf("%d nodes have entries in %s", len(nodes), bucket), 2*time.Second, func() error {
 			for _, b := range nodes {
-				r, err := starlingv1connect.NewStateServiceClient(apiclient.New(client.HTTPClient(b.Socket()))).ListEntries(t.Context(), &starlingv1.ListEntriesRequest{Bucket: bucket})
+				state := starlingv1connect.NewStateServiceClient(apiclient.New(client.HTTPClient(b.Socket())))
+				r, err := state.ListEntries(t.Context(), &starlingv1.ListEntriesRequest{Bucket: bucket})
 				if err != nil {
 					return err
 				}

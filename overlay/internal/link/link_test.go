@@ -485,7 +485,7 @@ func TestALimitedRateDelaysEachByte(t *testing.T) {
 }
 
 func TestLostDataWaitsLongerEachTime(t *testing.T) {
-	f := activeFault{Fault: Fault{Loss: 0.1}}
+	f := activeFault{Loss: 0.1}
 	draws := []float64{0.1, 0.09, 0.05, 0, 0.5}
 	random := func() float64 { next := draws[0]; draws = draws[1:]; return next }
 	if got := f.hold(time.Time{}, 100, random); got != 0 {

@@ -85,7 +85,7 @@ func (n *Node) enqueue(topic string, size int, confirm bool) *outgoing {
 		Ref: n.lastRef, Budget: 5 * time.Second,
 		Request: protocol.Request{Mode: protocol.ModeDeliver, Method: topic, Payload: payload},
 	}
-	o := &outgoing{Outgoing: delivery.Outgoing{Call: call, OneWay: !confirm, Expected: &call.Select}}
+	o := &outgoing{Call: call, OneWay: !confirm, Expected: &call.Select}
 	n.outbox = append(n.outbox, o)
 	return o
 }

@@ -401,7 +401,7 @@ func TestTheErrorOfTheWatchersCountsOnceTheOthersAreSilent(t *testing.T) {
 
 func TestANodeForgetsSilentSendersAndRemovedPods(t *testing.T) {
 	began := time.Now()
-	n := &node{Watch: Watch{Relay: &stage{}}, table: table{}, heard: map[string]heard{"a": {at: began}}, stop: func() {}}
+	n := &node{Relay: &stage{}, table: table{}, heard: map[string]heard{"a": {at: began}}, stop: func() {}}
 	n.table.apply(began, 1, []discovery.Candidate{pod(1)}, []string{"removed"})
 	for _, step := range []struct {
 		after          time.Duration

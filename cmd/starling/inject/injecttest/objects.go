@@ -7,6 +7,7 @@ package injecttest
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 )
 
 // An object is a map whose keys have an order. Its values are objects, lists, strings, ints, bools and nil.
@@ -193,14 +194,14 @@ func (m *maker) container(name string, first bool) object {
 func Manifests(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 0))
 	w := &writer{Rand: r, eol: "\n", step: 2 + 2*r.IntN(2)}
-	var text string
+	var text strings.Builder
 	for i := range 1 + r.IntN(3) {
 		m := &maker{Rand: r, name: fmt.Sprintf("cart-%d", i)}
 		o := m.object()
 		if m.oneIn(12) {
 			o = object{{"apiVersion", "v1"}, {"kind", "List"}, {"items", list{o, (&maker{Rand: r, name: "other"}).object()}}}
 		}
-		text += w.document(o, i == 0)
+		text.WriteString(w.document(o, i == 0))
 	}
-	return w.finish(text)
+	return w.finish(text.String())
 }

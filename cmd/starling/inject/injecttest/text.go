@@ -235,15 +235,16 @@ func (w *writer) flow(v any, indent int) string {
 	default:
 		return w.scalar(v, -1)
 	}
-	text := open
+	var text strings.Builder
+	text.WriteString(open)
 	for i, part := range parts {
 		if i > 0 {
-			text += "," + gap()
+			text.WriteString("," + gap())
 		}
-		text += part
+		text.WriteString(part)
 	}
 	if len(parts) > 0 && !w.json && w.oneIn(6) {
-		text += gap()
+		text.WriteString(gap())
 	}
-	return text + end
+	return text.String() + end
 }

@@ -23,7 +23,6 @@ import (
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/client"
-	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
 )
 
@@ -87,13 +86,11 @@ func explain(ctx context.Context, err error) error {
 	case connect.CodeInvalidArgument:
 		return term.Exit{Code: term.Usage, Err: err}
 	case connect.CodeUnimplemented:
-		return fmt.Errorf("%w: %w", errOldSidecar, err)
+		return fmt.Errorf("the sidecar is older than this command; upgrade it: %w", err)
 	default:
 		return err
 	}
 }
-
-var errOldSidecar = errors.New("the sidecar is older than this command; upgrade it")
 
 func errorCode(failed *connect.Error) string {
 	for _, d := range failed.Details() {

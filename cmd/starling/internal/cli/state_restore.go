@@ -151,7 +151,7 @@ func restoreKey(ctx context.Context, sidecar API, k savedKey, force bool) (chang
 func restoreCounter(ctx context.Context, sidecar API, k savedKey) (changed bool, err error) {
 	request := &starlingv1.RestoreCounterRequest{Bucket: k.bucket, Key: k.key, Counts: k.counts}
 	r, err := sidecar.RestoreCounter(ctx, request)
-	if errors.Is(err, CodeError(api.BadRequest)) || errors.Is(err, errOldSidecar) {
+	if errors.Is(err, CodeError(api.BadRequest)) {
 		return false, notTakenError(fmt.Sprintf("%v; the saved sum is %d", err, k.values[0].Sum))
 	}
 	return r.GetChanged(), err

@@ -55,7 +55,7 @@ func Join(
 	now time.Time, self peer.ID, parent links.Link, m *protocol.Call, waits links.Waits, out *protocol.Out,
 ) Relay {
 	r := Relay{
-		Branches: Branches{round: m.Round, waits: waits}, self: self, id: m.ID, caller: m.From, parent: parent,
+		round: m.Round, waits: waits, self: self, id: m.ID, caller: m.From, parent: parent,
 		interval: AliveMin, joinedAt: now,
 	}
 	if m.Round == OneHop {

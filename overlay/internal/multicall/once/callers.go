@@ -75,7 +75,7 @@ func (c *Callers) Window(now time.Time, id protocol.CallID, oldest uint64, began
 		if !c.makeRoom(now) {
 			return nil
 		}
-		w = &Caller{Window: Window{floor: oldest}, lost: c.dropped}
+		w = &Caller{floor: oldest, lost: c.dropped}
 	}
 	if !w.lost.Before(began) {
 		return nil

@@ -94,7 +94,8 @@ func (n *node) hear(key string, heard set) {
 func (c *cluster) write(n, read *node, w protocol.WriteShared) {
 	id := len(c.writes)
 	if w.Op == protocol.SharedAdd && c.hasEnded(n, w.Key) { // the first addition after the end deletes the others
-		c.writes = append(c.writes, write{WriteShared: protocol.WriteShared{Key: w.Key, Op: protocol.SharedRemove}, by: n.self, heard: maps.Clone(n.heard[w.Key])})
+		removal := write{Key: w.Key, Op: protocol.SharedRemove, by: n.self, heard: maps.Clone(n.heard[w.Key])}
+		c.writes = append(c.writes, removal)
 		n.hear(w.Key, set{id: true})
 		id++
 	}

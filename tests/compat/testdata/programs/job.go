@@ -15,7 +15,8 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	err = app.Handle(ctx, "job", func(context.Context, *client.Request) (client.Payload, error) {
+	job := client.HandlerOptions{OneApplication: true}
+	err = app.HandleWith(ctx, "job", job, func(context.Context, *client.Request) (client.Payload, error) {
 		fmt.Println("ran")
 		return client.Payload{}, nil
 	})

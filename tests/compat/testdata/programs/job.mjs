@@ -3,6 +3,6 @@
 import { App } from '@starlingmesh/client';
 
 const app = new App();
-app.handle('job', () => console.log('ran'));
+app.handle('job', () => console.log('ran'), { applications: 'one' });
 await app.start();
 console.log('serving');

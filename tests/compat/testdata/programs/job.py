@@ -5,7 +5,7 @@ import signal
 from starlingmesh import App
 
 app = App()
-app.handle("job")(lambda _: print("ran", flush=True))
+app.handle("job", applications="one")(lambda _: print("ran", flush=True))
 with app:
     print("serving", flush=True)
     signal.pause()
