@@ -38,7 +38,10 @@ type exchange struct {
 // Receive gives a malformed message an error code. Without one, a client must assume that handlers may have run.
 func (e *exchange) Receive(m any) error {
 	err := e.ServerStream.Receive(m)
-	received(e.ctx, e.info.RequestHeader(), m)
+	if err == nil {
+		received(e.ctx, e.info.RequestHeader(), m)
+		return nil
+	}
 	failed, ok := errors.AsType[*connect.Error](err)
 	_, isMalformed := errors.AsType[malformedError](err)
 	if ok && (isMalformed || errors.Is(err, io.ErrUnexpectedEOF)) {
