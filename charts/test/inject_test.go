@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart"
+	"helm.sh/helm/v4/pkg/chart/common"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -23,7 +23,8 @@ const podFile = "../../cmd/starling/inject/pod.yaml"
 // ConfigMap.
 func TestThePodThatInjectKnowsIsCurrent(t *testing.T) {
 	w := newWorld(t, "{fullnameOverride: __NAME__}").withKey("__NAME__-key", map[string]string{"key": aKey})
-	w.chart.Templates = append(w.chart.Templates, &chart.File{Name: "templates/pod.yaml", Data: []byte(`{{ include "starling.pod" . }}`)})
+	w.chart.Templates = append(w.chart.Templates,
+		&common.File{Name: "templates/pod.yaml", Data: []byte(`{{ include "starling.pod" . }}`)})
 	files, err := w.render()
 	if err != nil {
 		t.Fatal(err)

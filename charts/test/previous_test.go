@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -42,7 +42,7 @@ func previousWorld(t *testing.T, values string) world {
 func (w world) reusing(t *testing.T, installed world) world {
 	t.Helper()
 	var err error
-	if w.chart.Values, err = chartutil.CoalesceValues(installed.chart, installed.values); err != nil {
+	if w.chart.Values, err = util.CoalesceValues(installed.chart, installed.values); err != nil {
 		t.Fatal(err)
 	}
 	return w

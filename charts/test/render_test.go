@@ -11,10 +11,12 @@ import (
 
 	certmanager "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
-	"helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	chart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
+	"helm.sh/helm/v4/pkg/engine"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -32,7 +34,7 @@ const (
 	chartDir  = "../starling"
 	release   = "cart"
 	namespace = "shop"
-	kube      = "v1.36.7"
+	kube      = "v1.37.3"
 )
 
 // A world is the input for rendering a chart: the chart, the values, the Kubernetes version and, unless objects is nil, the
@@ -95,25 +97,27 @@ func (w world) render() (map[string]string, error) {
 // renderWith renders the chart with the given cluster. nil means no access to a cluster.
 func (w world) renderWith(cluster engine.ClientProvider) (map[string]string, error) {
 	c := *w.chart
-	values, err := chartutil.CoalesceValues(&c, w.values)
+	values, err := util.CoalesceValues(&c, w.values)
 	if err != nil {
 		return nil, err
 	}
 	if err := chartutil.ProcessDependencies(&c, values); err != nil {
 		return nil, err
 	}
-	version, err := chartutil.ParseKubeVersion(w.kube)
+	version, err := common.ParseKubeVersion(w.kube)
 	if err != nil {
 		return nil, err
 	}
-	caps := *chartutil.DefaultCapabilities
+	caps := *common.DefaultCapabilities
 	caps.KubeVersion = *version
 	caps.APIVersions = slices.Concat(caps.APIVersions, w.apis)
 	if strings.Compare(w.kube, "v1.36") > 0 {
 		caps.APIVersions = append(slices.Clone(caps.APIVersions), "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy")
 	}
-	options := chartutil.ReleaseOptions{Name: w.release, Namespace: w.namespace, Revision: 1, IsInstall: !w.upgrade, IsUpgrade: w.upgrade}
-	top, err := chartutil.ToRenderValues(&c, w.values, options, &caps)
+	options := common.ReleaseOptions{
+		Name: w.release, Namespace: w.namespace, Revision: 1, IsInstall: !w.upgrade, IsUpgrade: w.upgrade,
+	}
+	top, err := util.ToRenderValues(&c, w.values, options, &caps)
 	if err != nil {
 		return nil, err
 	}
