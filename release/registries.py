@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 PATIENCE = 900  # seconds; only a fault takes that long
-CRANE = ["go", "run", "github.com/google/go-containerregistry/cmd/crane@v0.20.6"]
-TWINE, PYPISERVER, VERDACCIO = "twine==7.0.0", "pypiserver==2.4.3", "verdaccio@6.8.0"
+CRANE = ["go", "run", "github.com/google/go-containerregistry/cmd/crane@v0.22.1"]
+TWINE, PYPISERVER, VERDACCIO = "twine==7.0.0", "pypiserver==2.4.3", "verdaccio@6.10.4"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "starling")
 TOOLS = CACHE / f"{TWINE}-{PYPISERVER}-{VERDACCIO}".replace("==", "@")
 

@@ -1,4 +1,4 @@
-# Rules for the .proto files: `go run github.com/bufbuild/buf/cmd/buf@v1.75.0 lint`
+# Rules for the .proto files: `go run github.com/bufbuild/buf/cmd/buf@v1.76.0 lint`
 version: v2
 lint:
   use:

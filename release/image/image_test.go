@@ -133,7 +133,7 @@ func TestSameSourceGivesSameProgram(t *testing.T) {
 		dir := t.TempDir()
 		t.Chdir(dir)
 		for name, text := range map[string]string{
-			"go.mod":  "module example.com/hello\n\ngo 1.26\n",
+			"go.mod":  "module example.com/hello\n\ngo 1.27\n",
 			"main.go": "package main\n\nimport (\"fmt\"; \"runtime\")\n\nfunc main() { _, file, _, _ := runtime.Caller(0); fmt.Println(file) }\n",
 		} {
 			if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
