@@ -4,18 +4,19 @@ import os
 import sys
 import time
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 FORKED_WITHOUT_EXEC = 0x40
 """Linux sets this flag, PF_FORKNOEXEC, for a process that still runs its parent's program."""
 
 
-def _read_start() -> float:
-    """Return when the program started. Without Linux's /proc, the present time stands for that."""
+@cache
+def _read_start(process: str) -> int:
+    """Return when the program of a process started. Without Linux's /proc, the present time stands for that."""
     started = time.time()
     with suppress(OSError, AttributeError, IndexError, ValueError):
         booted = started - time.clock_gettime(time.CLOCK_BOOTTIME)
-        process = "self"
         while True:
             # The fields follow the program's name, which can contain any byte. See proc_pid_stat(5).
             fields = Path("/proc", process, "stat").read_bytes().rpartition(b")")[2].split()
@@ -26,11 +27,22 @@ def _read_start() -> float:
                 break
             # A worker has its parent's data even if it imports this library only after the fork.
             process = fields[1].decode()
-    return started
+    return int(started * 1000)
 
 
-STARTED_AT = int(_read_start() * 1000)
-"""No data of this process is older than this time, in milliseconds since 1970. A fork inherits it with the data."""
+STARTED_AT = _read_start("self")
+"""When this program started, in milliseconds since 1970. A fork inherits it with the data."""
+
+
+def oldest_data() -> int:
+    """Return a time that no data of this process is older than, like STARTED_AT.
+
+    With forkserver and spawn, a process of multiprocessing gets its arguments from a program that started earlier. It
+    learns its parent only after it has imported the main module, and with it this library.
+    """
+    module = sys.modules.get("multiprocessing.process")
+    parent = module and module.parent_process()
+    return min(STARTED_AT, _read_start(str(parent.pid))) if parent else STARTED_AT
 
 
 def is_uwsgi_master() -> bool:
