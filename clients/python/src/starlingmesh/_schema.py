@@ -1,7 +1,7 @@
 """The messages of a session between an application and its sidecar.
 
-schema.binpb has their definitions. They are loaded into a pool of their own. So the package works with every
-version of protobuf from 4.25, and it does not conflict with code that an application generated from the same
+schema.binpb has their definitions. They are loaded into a pool of their own. So the package does not depend on
+the exact version of protobuf, and it does not conflict with code that an application generated from the same
 .proto files.
 """
 
@@ -21,7 +21,7 @@ for _file in FileDescriptorSet.FromString(resources.files(__package__).joinpath(
 @cache
 def message(name: str) -> Any:
     """Return the class of a message, for example "SessionRequest"."""
-    return GetMessageClass(_pool.FindMessageTypeByName(f"starling.v1.{name}"))  # type: ignore[no-untyped-call, unused-ignore]
+    return GetMessageClass(_pool.FindMessageTypeByName(f"starling.v1.{name}"))
 
 
 SessionRequest = message("SessionRequest")
