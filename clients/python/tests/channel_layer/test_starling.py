@@ -4,6 +4,7 @@ import asyncio
 import gc
 import inspect
 import os
+import signal
 import subprocess
 import threading
 import time
@@ -79,6 +80,25 @@ print("received", async_to_sync(layer.receive)(channel)["number"])
     program = starling.code(1, SENDER + code)
     assert program.expect("received") == "received child"
     assert "forked after" not in program.output
+
+
+def test_a_layer_leaves_no_thread_in_a_fork_and_then_continues(starling: Starling) -> None:
+    code = """
+import os, signal, starlingmesh._forks
+starlingmesh._forks.PAUSE_TIMEOUT = 60
+run = asyncio.new_event_loop().run_until_complete  # async_to_sync has threads of its own
+channel = run(layer.new_channel())
+run(layer.group_add("room", channel))
+for number in range(20):
+    if not os.fork():
+        os._exit(0)
+    run(send([number]))
+    assert run(layer.receive(channel))["number"] == number
+signal.raise_signal(signal.SIGTERM)
+signal.pause()
+"""
+    program = starling.code(1, SENDER + code)
+    assert (program.wait(), program.output) == (-signal.SIGTERM, "")
 
 
 @pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
