@@ -18,8 +18,8 @@ import (
 	"github.com/starlingmesh/starling/node/config"
 )
 
-// previousCommit is the previous release, 0.15.0.
-const previousCommit = "2a3ab138"
+// previousCommit is the previous release, 0.16.0.
+const previousCommit = "32b31f35"
 
 // previousWorld is newWorld with the chart of the previous release.
 func previousWorld(t *testing.T, values string) world {
@@ -49,7 +49,7 @@ func (w world) reusing(t *testing.T, installed world) world {
 }
 
 func TestPodsOfBothReleasesStartAfterAnUpgradeAndARollback(t *testing.T) {
-	// The previous chart omits timeout and trusted_networks in config.yaml, so pods need one of the other files.
+	// The annotation of a pod omits the routes and trusted_networks, so pods need the ConfigMap for them.
 	const values = `
 gateway: {enabled: true, trustedNetworks: [10.0.0.0/8]}
 forward: [{method: a, url: "http://localhost/", timeout: 7s}]
@@ -80,7 +80,6 @@ forward: [{method: a, url: "http://localhost/", timeout: 7s}]
 			default:
 				fresh = live.applyAndPrune(t, values+denying)
 			}
-			live = configMaps{"cart-starling": live["cart-starling"]} // users can delete those of the hooks
 			bare := old.DeepCopy()
 			bare.Annotations = nil
 			pods := []*corev1.Pod{old, sharing(old), bare, fresh, sharing(fresh)}

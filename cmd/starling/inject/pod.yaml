@@ -22,7 +22,7 @@ spec:
         - name: STARLING_FORWARD_FILE
           value: /etc/starling/forward.yaml
         - name: STARLING_LATEST_CONFIG
-          value: /etc/starling/newest.yaml:/etc/starling/latest.yaml:/etc/starling/shared.yaml
+          value: /etc/starling/newest.yaml:/etc/starling/shared.yaml
       ports:
         - {name: starling, containerPort: 7827, protocol: TCP}
         - {name: starling-http, containerPort: 7828, protocol: TCP}
@@ -80,7 +80,7 @@ spec:
           - configMap: {name: "__NAME__", items: [{key: config.yaml, path: shared.yaml}]}
           - configMap:
               name: "__NAME__"
-              items: [{key: newest.yaml, path: newest.yaml}, {key: latest.yaml, path: latest.yaml}]
+              items: [{key: newest.yaml, path: newest.yaml}]
               optional: true
           - secret:
               name: "__NAME__-key"

@@ -129,8 +129,7 @@ func (n *namespace) listPods(ctx context.Context, selector string) ([]*corev1.Po
 // findRelease returns the ConfigMap of the release, which has the definition of its pods.
 func (n *namespace) findRelease(ctx context.Context) (*corev1.ConfigMap, error) {
 	var list corev1.ConfigMapList
-	// Helm never deletes the ConfigMaps with config-of that 0.15.0 creates. The filter stays until users have done so.
-	r := n.client.Get().Resource("configmaps").Param("labelSelector", "helm.sh/chart,!starlingmesh.github.io/config-of")
+	r := n.client.Get().Resource("configmaps").Param("labelSelector", "helm.sh/chart")
 	if err := n.send(ctx, r, &list); err != nil {
 		return nil, fmt.Errorf("list the ConfigMaps: %w", err)
 	}

@@ -51,10 +51,7 @@ func TestPodsStartAfterUpgradesByTemplateWithPruning(t *testing.T) {
 	w.apply(deployment("labeled", 1, memberLabel, "") + deployment("old", 1, "", ""))
 	w.wantOutput("kubectl starling inject deployment/old --wait 3m")
 
-	// This prunes the ConfigMaps that only the previous chart has.
-	if out := w.applyByTemplate(chart(t), "config.tags.step=1"); !strings.Contains(out, "pruned") {
-		t.Errorf("kubectl has pruned nothing:\n%s", out)
-	}
+	w.applyByTemplate(chart(t), "config.tags.step=1")
 	w.apply(deployment("new", 1, "", ""))
 	w.wantOutput("kubectl starling inject deployment/new --wait 3m")
 

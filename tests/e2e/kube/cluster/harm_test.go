@@ -67,7 +67,6 @@ func TestSidecarsStartAgainAfterAnUpgradeAndARollback(t *testing.T) {
 	})
 	t.Log(w.wantOutput("kubectl starling check || true", pods[1].Name+": old image"))
 
-	w.kubectl("delete", "configmap", "--selector", "starlingmesh.github.io/config-of=starling")
 	w.helm("rollback", "starling", "1")
 	w.restartSidecars(pods, "first")
 	w.helm("rollback", "starling", "2")
