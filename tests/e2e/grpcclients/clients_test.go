@@ -11,36 +11,33 @@ import (
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/tests/clustertest"
-	"github.com/starlingmesh/starling/tests/e2e/netns"
 )
 
 func TestMain(m *testing.M) { clustertest.Main(m) }
 
 // clients has the commands that install and run each client, in a copy of its directory. PROTO is the directory of the .proto files,
-// FILES lists them, and SOCKET is the socket of the sidecar. The Debian packages are installed if the program does not exist.
+// FILES lists them, and SOCKET is the socket of the sidecar.
 var clients = map[string]struct {
-	program  string
-	packages []string
-	install  []string
-	run      string
+	program string
+	needs   string // what provides the program
+	install []string
+	run     string
 }{
-	"python": {"python3", []string{"python3", "python3-venv"}, []string{
+	"python": {"python3", "Python 3.15", []string{
 		"python3 -m venv env", "env/bin/pip install -q -r requirements.txt",
 		"env/bin/python -m grpc_tools.protoc -I PROTO --python_out=. --grpc_python_out=. FILES",
 	}, "env/bin/python client.py SOCKET"},
-	"node": {"npm", []string{"nodejs", "npm"}, []string{"npm install --no-audit --no-fund"}, "node client.js PROTO SOCKET"},
-	"java": {"mvn", []string{"maven", "openjdk-17-jdk-headless"}, []string{
+	"node": {"npm", "Node.js 26", []string{"npm install --no-audit --no-fund"}, "node client.js PROTO SOCKET"},
+	"java": {"mvn", "Java 25 and Maven 3.10", []string{
 		"mvn -q -B package -Dproto=PROTO",
 	}, "java -jar target/client.jar SOCKET"},
 }
 
-// need installs Debian packages if a program does not exist.
-func need(t *testing.T, program string, packages []string) {
+// need fails if a program does not exist. It installs nothing, because the packages of Debian 12 are too old.
+func need(t *testing.T, program, needs string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
-		if err := netns.Install(packages...); err != nil {
-			t.Fatal(err)
-		}
+		t.Fatalf("%v; install %s", err, needs)
 	}
 }
 
@@ -56,7 +53,7 @@ func TestClientsOfOtherLanguagesWork(t *testing.T) {
 	}
 	for language, c := range clients {
 		t.Run(language, func(t *testing.T) {
-			need(t, c.program, c.packages)
+			need(t, c.program, c.needs)
 			dir := t.TempDir()
 			if err := os.CopyFS(dir, os.DirFS(language)); err != nil {
 				t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 // buildExample builds examples/java in a copy that has the layout of the repository, and returns the jar.
 func buildExample(t *testing.T) string {
 	t.Helper()
-	need(t, clients["java"].program, clients["java"].packages)
+	need(t, clients["java"].program, clients["java"].needs)
 	root := t.TempDir()
 	for _, dir := range []string{"examples/java", "rpc/starling"} {
 		if err := os.CopyFS(filepath.Join(root, dir), os.DirFS("../../../"+dir)); err != nil {
