@@ -115,7 +115,7 @@ func TestThePolicyAddsWhatInjectAdds(t *testing.T) { comparePolicyWithInject(t, 
 func TestThePolicyAddsTheSameWithTheBetaAPI(t *testing.T) {
 	beta, err := plane.Start(t.Context(), plane.Options{APIServerFlags: []string{
 		"--emulated-version=1.34", "--feature-gates=MutatingAdmissionPolicy=true",
-		"--emulation-forward-compatible", // the server of 1.36 reads the policies as v1, also when it emulates 1.34
+		"--emulation-forward-compatible", // the server reads the policies as v1, also when it emulates 1.34
 		"--runtime-config=admissionregistration.k8s.io/v1beta1=true",
 	}}, os.Stderr)
 	if err != nil {

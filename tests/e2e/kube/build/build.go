@@ -26,7 +26,7 @@ type recipe struct{ module, pkg string }
 var recipes = map[string]recipe{
 	"kubernetes":  {"servers", "./kubernetes"},
 	"coredns":     {"servers", "github.com/coredns/coredns"},
-	"helm":        {"servers", "helm.sh/helm/v3/cmd/helm"},
+	"helm":        {"servers", "helm.sh/helm/v4/cmd/helm"},
 	"certmanager": {"certmanager", "."},
 }
 

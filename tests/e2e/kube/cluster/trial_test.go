@@ -37,7 +37,7 @@ func TestATrialCanBeUndoneBeforeTheTemplatesAreUsed(t *testing.T) {
 	w.wantOutput(inject)
 	w.kubectl("rollout", "restart", "deployment/shop")
 	w.kubectl("rollout", "status", "deployment/shop", "--timeout="+patience.String())
-	w.helm("upgrade", "shop", plain, "--force", "--wait")
+	w.helm("upgrade", "shop", plain, "--force-replace", "--server-side=false", "--wait")
 	wantNoSidecar("a forced upgrade")
 
 	w.helm("uninstall", "starling")
