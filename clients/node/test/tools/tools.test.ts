@@ -77,7 +77,7 @@ test('publint and arethetypeswrong find no problem', async () => {
 
 test('TypeScript 5 finds correct types with each moduleResolution', async () => {
   const files = { 'a.ts': CALL, 'b.mts': CALL };
-  const directory = await project('typescript@5 @types/node@20 socket.io', files);
+  const directory = await project('typescript@5 @types/node@26 socket.io', files);
   for (const [module, resolution, names] of [
     ['commonjs', 'node10', 'a.ts'],
     ['node16', 'node16', 'a.ts b.mts'],
@@ -139,24 +139,26 @@ const NEST_SHUTDOWN = `
     expect(prices).toEqual([45]);
   });`;
 
-test('the module and the test of the manual work with NestJS 10', async () => {
+test('the module and the test of the manual work with NestJS 12', async () => {
   const files = [...page.matchAll(/```ts (\S+)\n(.*?)```/gs)].map(match => [match[1], match[2]]);
   assert.equal(files.length, 2);
-  const compilerOptions = { module: 'commonjs', target: 'es2021', experimentalDecorators: true, strict: true };
+  const compilerOptions = { module: 'nodenext', types: ['jest'], experimentalDecorators: true, strict: true };
   const directory = await project(
-    '@nestjs/common@10 @nestjs/core@10 @nestjs/testing@10 reflect-metadata rxjs typescript@5 jest@29 ts-jest@29 @types/jest@29',
+    '@nestjs/common@12 @nestjs/core@12 @nestjs/testing@12 reflect-metadata rxjs ' +
+      'typescript@6 jest@30 ts-jest@29 @types/jest@30', // ts-jest does not support TypeScript 7
     {
       ...Object.fromEntries(files),
       'src/shutdown.spec.ts': NEST_SHUTDOWN,
       'tsconfig.json': { compilerOptions: { ...compilerOptions, emitDecoratorMetadata: true, skipLibCheck: true } },
     },
   );
-  await shell(directory, 'jest --preset ts-jest --testTimeout 60000');
+  // NestJS has only ES modules, which Jest cannot require without this option.
+  await shell(directory, 'NODE_OPTIONS=--experimental-vm-modules jest --preset ts-jest --testTimeout 60000');
 });
 
 test('minified bundles of esbuild and webpack make a call', async () => {
   const files = { 'call.mjs': CALL, 'main.mjs': "import { call } from './call.mjs'; call().then(console.log);" };
-  const directory = await project('esbuild@0.25 webpack@5 webpack-cli@6 socket.io', files);
+  const directory = await project('esbuild@0.28 webpack@5 webpack-cli@8 socket.io', files);
   const esbuild = 'esbuild main.mjs --bundle --minify --platform=node';
   for (const [build, file] of [
     [`${esbuild} --outfile=out/a.cjs`, 'a.cjs'],
