@@ -315,8 +315,7 @@ class Copy<T> extends Map<string, readonly Entry<T>[]> implements Mirror<T> {
 
   /** Keeps the copy current whenever the app runs. It fails if a required copy does not become complete. */
   async follow(connection: Connection, complete: () => void, signal?: AbortSignal): Promise<void> {
-    const all = following.get(connection) ?? new Set();
-    following.set(connection, all.add(this));
+    const all = following.getOrInsert(connection, new Set()).add(this);
     try {
       await this.#follow(connection, complete, signal);
     } finally {

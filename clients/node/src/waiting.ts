@@ -36,11 +36,7 @@ const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 /** Calls a function when a signal aborts. All functions share one listener, because Node warns about more than ten. */
 export function onAbort(signal: AbortSignal | undefined, then: () => void): Stop {
   if (!signal) return nothing;
-  let all = listeners.get(signal);
-  if (!all) {
-    all = new Set();
-    listeners.set(signal, all);
-  }
+  const all = listeners.getOrInsertComputed(signal, () => new Set());
   if (!all.size) signal.addEventListener('abort', notify);
   all.add(then);
   return () => {
@@ -90,16 +86,13 @@ export function backoff(first = 20, most = 1000): () => number {
 
 /** Something that happens repeatedly. */
 export class Occasion {
-  #next: Promise<void> | undefined;
-  #resolve = nothing;
+  #next: PromiseWithResolvers<void> | undefined;
   #listeners: Set<() => void> | undefined;
 
   /** Resolves the next time that it happens. */
   get next(): Promise<void> {
-    this.#next ??= new Promise(resolve => {
-      this.#resolve = resolve;
-    });
-    return this.#next;
+    this.#next ??= Promise.withResolvers();
+    return this.#next.promise;
   }
 
   /** Calls a function each time that it happens. */
@@ -110,8 +103,8 @@ export class Occasion {
   }
 
   happen(): void {
+    this.#next?.resolve();
     this.#next = undefined;
-    this.#resolve();
     if (this.#listeners) for (const then of this.#listeners) then();
   }
 }

@@ -108,7 +108,7 @@ export class Routes {
   /** Returns false if the message is not about routes. */
   receive({ kind, key, keys, members }: Message, from: string, reply: Reply): boolean {
     if (kind === 'route') {
-      this.#senders.set(key, (this.#senders.get(key) ?? new Set<string>()).add(from));
+      this.#senders.getOrInsert(key, new Set()).add(from);
       reply(this.hasMembers(...(JSON.parse(key) as [string, string])));
     } else if (kind === 'members') {
       this.#routes.get(key)?.servers[members ? 'add' : 'delete'](from);
