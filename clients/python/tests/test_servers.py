@@ -45,6 +45,7 @@ class Server(NamedTuple):
 
 GUNICORN = "-m gunicorn -b unix:http -w 2"
 UWSGI = "uwsgi_.py --http-socket ./http -p 2 --pythonpath . " + re.findall(r"`uwsgi (.*?) --module", FRAMEWORKS)[0]
+UWSGI += " --hook-accepting print:accepting!"
 CELERY = "-b memory:// worker --concurrency=1 --hostname=test --loglevel=info --pool"
 COMMON = [
     Server(f"{GUNICORN} -c hooks.py --preload service:application", "parent", sale=True),
@@ -138,6 +139,8 @@ def test_a_server_starts_without_a_sidecar_and_loses_no_job(
         def await_signal_handlers(workers: int) -> None:
             if "UvicornWorker" in server.command:  # SIGTERM kills it while it loads the application
                 under_load(lambda: program.output.count("Started server process") >= workers)
+            if server.command.startswith(UWSGI):  # it loses SIGHUP until after the application has started
+                under_load(lambda: program.output.count("accepting!\n") >= workers)
 
         await_signal_handlers(count)
         if server.hup:
