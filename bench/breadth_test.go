@@ -72,7 +72,7 @@ func TestEachRowIsComparedWithTheRightStages(t *testing.T) {
 
 func TestThePageHasTheWorstRowOfEachInterfaceAndFeature(t *testing.T) {
 	dir := copyOfPages(t)
-	run := &breadthRun{Setting: Setting{Machine: "7 cores"}, Rows: breadthRows{
+	run := &breadthRun{Machine: "7 cores", Rows: breadthRows{
 		{Feature: "call", Value: "small", Interface: "Go", Total: 100, Peer: "NATS", ToPeer: 1.5},
 		{Feature: "call", Value: "1MB", Interface: "Go", Total: 90000, Peer: "NATS", ToPeer: 2},
 		{Feature: "hold", Value: "small", Interface: "Node", Count: 30, Counted: "keys", Total: 7, ToFewer: 1.1},

@@ -133,7 +133,7 @@ func copyOfPages(t *testing.T) string {
 }
 
 func result(workload string, ours float64, system string, other float64) *Result {
-	return &Result{Workload: workload, Nodes: 10, Setting: Setting{Machine: "7 cores, a model"}, Series: []*Series{
+	return &Result{Workload: workload, Nodes: 10, Machine: "7 cores, a model", Series: []*Series{
 		{System: "Starling", Values: []float64{ours}, Operations: 10, AppCPU: 1e6, BusiestCPU: 3e5},
 		{System: system, Values: []float64{other}, Operations: 10, SidecarCPU: 2e6, BusiestCPU: 9e5},
 	}}

@@ -8,7 +8,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
@@ -44,7 +43,8 @@ func TestTheGatewayHasAServiceATokenAndAnOpenPort(t *testing.T) {
 		t.Errorf("the namespaces do not have one long token: %q", token)
 	}
 
-	w.objects = append(w.objects, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: secret.Name}, Data: map[string][]byte{"token": []byte("kept")}})
+	w.objects = append(w.objects,
+		&corev1.Secret{Namespace: namespace, Name: secret.Name, Data: map[string][]byte{"token": []byte("kept")}})
 	files, _ = w.mustRender(t)
 	wantEqual(t, "token after an upgrade", oneIn[*corev1.Secret](t, objects(t, files), "other").StringData["token"], "kept")
 }
@@ -68,7 +68,7 @@ func TestRandomNamesWorkWithTheGateway(t *testing.T) {
 			d, w := newDraw(seed), base
 			d.values["gateway"] = object{"enabled": true, "existingSecret": d.passed(d.secret), "tlsSecret": d.passed(d.issuer)}
 			w.release, w.namespace, w.kube, w.values = d.release, d.namespace, d.kube, d.values
-			w.objects = []runtime.Object{&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: d.namespace, Name: "default"}}}
+			w.objects = []runtime.Object{&corev1.ServiceAccount{Namespace: d.namespace, Name: "default"}}
 			files, _ := w.mustRender(t)
 			list := objects(t, files)
 			demo := oneIn[*appsv1.Deployment](t, list, d.namespace)

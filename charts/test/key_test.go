@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/dynamic"
 
@@ -63,7 +62,7 @@ func TestAnUpgradeCreatesOnlyTheFirstKey(t *testing.T) {
 	if _, err := keys.Parse(keyOf(t, w)); err != nil {
 		t.Errorf("an upgrade that adds the chart: %v", err)
 	}
-	installed := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "cart-starling"}}
+	installed := &corev1.ConfigMap{Namespace: namespace, Name: "cart-starling"}
 	w.objects = append(w.objects, installed)
 	w.refused(t, "The Secret shop/cart-starling-key with the pre-shared key is missing", "Restore the Secret")
 	w.withKey("cart-starling-key", map[string]string{"key": aKey}).mustRender(t)
@@ -118,7 +117,7 @@ func TestWithoutAClusterItRefusesWithTheCommand(t *testing.T) {
 // before it creates the namespace.
 func TestANamespaceThatIsStillToBeMadeIsNoMissingCluster(t *testing.T) {
 	w := newWorld(t, "{}")
-	w.objects = []runtime.Object{&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default"}}}
+	w.objects = []runtime.Object{&corev1.Namespace{Name: "default"}}
 	if _, err := keys.Parse(keyOf(t, w)); err != nil {
 		t.Error(err)
 	}

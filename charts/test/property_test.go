@@ -122,7 +122,7 @@ func TestRandomValidValuesArriveUnchanged(t *testing.T) {
 			d, w := newDraw(seed), base
 			t.Logf("release %q in namespace %q on %s with %v", d.release, d.namespace, d.kube, d.values)
 			w.release, w.namespace, w.kube, w.values = d.release, d.namespace, d.kube, d.values
-			w.objects = []runtime.Object{&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: d.namespace, Name: "default"}}}
+			w.objects = []runtime.Object{&corev1.ServiceAccount{Namespace: d.namespace, Name: "default"}}
 			files, _ := w.mustRender(t)
 			list := objects(t, files)
 			demo := oneIn[*appsv1.Deployment](t, list, d.namespace)
@@ -234,7 +234,7 @@ func (d *draw) checkDiscovery(t *testing.T, list []runtime.Object, pod *corev1.P
 
 func TestAServiceKeepsItsPrefixAfterAnUpgradeOfKubernetes(t *testing.T) {
 	w := newWorld(t, "{fullnameOverride: 3d}")
-	w.objects = append(w.objects, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "starling-3d"}})
+	w.objects = append(w.objects, &corev1.Service{Namespace: namespace, Name: "starling-3d"})
 	files, _ := w.mustRender(t)
 	wantEqual(t, "name", one[*corev1.Service](t, objects(t, files)).Name, "starling-3d")
 }

@@ -58,7 +58,7 @@ func newWorld(t *testing.T, values string) world {
 		t.Fatal(err)
 	}
 	w := world{release: release, namespace: namespace, chart: c, kube: kube, objects: []runtime.Object{
-		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "default"}},
+		&corev1.ServiceAccount{Namespace: namespace, Name: "default"},
 	}}
 	if err := yaml.Unmarshal([]byte(values), &w.values); err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func newWorld(t *testing.T, values string) world {
 
 // withKey returns a world whose cluster already has a Secret for the key.
 func (w world) withKey(name string, data map[string]string) world {
-	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Data: map[string][]byte{}}
+	s := &corev1.Secret{Namespace: namespace, Name: name, Data: map[string][]byte{}}
 	for k, v := range data {
 		s.Data[k] = []byte(v)
 	}

@@ -43,7 +43,8 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, api: control.Admin()}
-	ns, err := w.api.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}, metav1.CreateOptions{})
+	ns, err := w.api.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{GenerateName: "t-"},
+		metav1.CreateOptions{})
 	w.must("make a namespace", err)
 	w.ns = ns.Name
 	t.Cleanup(w.end)
@@ -76,9 +77,9 @@ func named(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Name: name}
 
 func (w *world) node(name, zone string) {
 	w.t.Helper()
-	_, err := w.api.CoreV1().Nodes().Create(w.t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{
+	_, err := w.api.CoreV1().Nodes().Create(w.t.Context(), &corev1.Node{
 		Name: name, Labels: map[string]string{corev1.LabelTopologyZone: zone, "world": w.ns},
-	}}, metav1.CreateOptions{})
+	}, metav1.CreateOptions{})
 	w.must("make a node", err)
 }
 
@@ -168,7 +169,7 @@ func (w *world) start(pods ...pod) {
 func (w *world) create(p pod) error {
 	no := false
 	_, err := w.api.CoreV1().Pods(w.ns).Create(w.t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: p.name, Labels: map[string]string{"app": p.app}},
+		Name: p.name, Labels: map[string]string{"app": p.app},
 		Spec: corev1.PodSpec{
 			NodeName: w.ns, ServiceAccountName: account, AutomountServiceAccountToken: &no,
 			Containers: []corev1.Container{{

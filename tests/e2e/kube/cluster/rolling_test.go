@@ -7,7 +7,6 @@ import (
 
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // apartMost is the maximum time in which the reported links may not connect all nodes. The nodes report their links at different
@@ -143,5 +142,5 @@ func TestAnEvictionRespectsTheDrain(t *testing.T) {
 
 // evict requests an eviction, like `kubectl drain`.
 func (w *world) evict(pod string) error {
-	return it.Admin().PolicyV1().Evictions(w.ns).Evict(w.t.Context(), &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: pod, Namespace: w.ns}})
+	return it.Admin().PolicyV1().Evictions(w.ns).Evict(w.t.Context(), &policyv1.Eviction{Name: pod, Namespace: w.ns})
 }

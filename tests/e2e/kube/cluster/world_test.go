@@ -32,9 +32,9 @@ var worlds atomic.Int32
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, ns: fmt.Sprintf("world-%d", worlds.Add(1))}
-	_, err := it.Admin().CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
+	_, err := it.Admin().CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{
 		Name: w.ns, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"},
-	}}, metav1.CreateOptions{})
+	}, metav1.CreateOptions{})
 	w.must("make a namespace", err)
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -170,9 +170,7 @@ func (p *Plane) certificates() (err error) {
 	}
 	p.admin = &rest.Config{
 		Host: p.URL(), QPS: -1, Timeout: time.Minute, // without a client-side rate limit, so that the tests wait only for the server
-		TLSClientConfig: rest.TLSClientConfig{
-			CAFile: p.ca.file("ca.crt"), CertFile: p.ca.file("admin.crt"), KeyFile: p.ca.file("admin.key"),
-		},
+		CAFile: p.ca.file("ca.crt"), CertFile: p.ca.file("admin.crt"), KeyFile: p.ca.file("admin.key"),
 	}
 	p.adminAPI, err = kubernetes.NewForConfig(p.admin)
 	return err
