@@ -54,7 +54,8 @@ type Config struct {
 	// Sources find further addresses. Each is the configuration of a strategy, for example dns.Default() with its Names set.
 	Sources []discovery.Options
 	// Socket is the path of a unix socket for other processes, such as the starling commands. The socket for operators is then in the
-	// same directory. By default, the node has no sockets.
+	// same directory. By default, the node has no sockets. Like a sidecar, it saves its entries in state.folder,
+	// $STATE_DIRECTORY or that directory; without any of them, it saves nothing.
 	Socket string
 	// File is the path of a configuration file for all other keys. The fields above replace its values. The node reloads it when it
 	// changes. It must have no discovery.sources. Its keys cores and log have no effect.

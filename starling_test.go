@@ -131,7 +131,8 @@ func TestOtherProcessesCanUseASocket(t *testing.T) {
 		t.Error(err)
 	}
 	for _, file := range must(os.ReadDir(".")) {
-		if file.Name() != "api.sock.served" { // the node can stop before it notices that the client has gone
+		// The node can stop before it notices that the client has gone.
+		if file.Name() != "api.sock.served" && file.Name() != "admin.sock.state" {
 			t.Errorf("%s is left", file.Name())
 		}
 	}
@@ -210,6 +211,35 @@ func TestReadySaysWhatTheNodeWaitsFor(t *testing.T) {
 		}
 		if strings.Contains(err.Error(), "bootstrap.expect is 2") {
 			return
+		}
+	}
+}
+
+func TestANodeSavesItsEntriesLikeASidecarButNeverInTheHome(t *testing.T) {
+	for _, c := range []struct{ socket, directory, want string }{
+		{socket: "api.sock", want: "on"},
+		{directory: "lib", want: "on"},
+		{},
+	} {
+		t.Chdir(t.TempDir()) // paths of sockets must be short
+		t.Setenv("HOME", must(os.Getwd()))
+		t.Setenv("STATE_DIRECTORY", c.directory)
+		cfg := configOf("a")
+		cfg.Socket = c.socket
+		n := start(t, cfg)
+		app := must(n.Client(t.Context(), client.Options{}))
+		err := app.Bucket("flags").Put(t.Context(), "dark", client.Text("on"))
+		if err := errors.Join(err, app.Close(), n.Close()); err != nil {
+			t.Fatal(err)
+		}
+
+		app = must(start(t, cfg).Client(t.Context(), client.Options{}))
+		got := ""
+		for _, e := range must(app.Bucket("flags").Entries(t.Context())) {
+			got = string(e.Value.Data)
+		}
+		if err := app.Close(); err != nil || got != c.want {
+			t.Errorf("%+v: got %q, %v", c, got, err)
 		}
 	}
 }

@@ -25,6 +25,7 @@ func (f *fallbackSocket) apply(cfg *config.Config) {
 		f.path = f.choose()
 	}
 	cfg.API.Socket = f.path
+	cfg.HasTemporarySocket = f.temporary != ""
 }
 
 func (f *fallbackSocket) choose() string {

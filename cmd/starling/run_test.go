@@ -120,3 +120,24 @@ func TestRunWorksForAUserWhoCannotWriteToRun(t *testing.T) {
 		}
 	}
 }
+
+func TestRunKeepsItsEntriesAlthoughItsSocketIsTemporary(t *testing.T) {
+	quick.SkipHeavy(t)
+	if exec.CommandContext(t.Context(), "unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", "/run").Run() != nil {
+		t.Skip("this user cannot make a mount namespace")
+	}
+	dir := socketdir.New(t)
+	for _, step := range []struct{ home, command, want string }{
+		{dir, "state put flags mode dark", "the unconfirmed entries are saved"},
+		{dir, "state get flags mode", "\ndark\n"},
+		{"", "state put flags mode dark", "set state.folder to keep them"},
+	} {
+		script := "mount -t tmpfs -o ro tmpfs /run && starling run -c - -- starling " + step.command
+		c := exec.CommandContext(t.Context(), "unshare", "-rm", "sh", "-c", script)
+		c.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + dir, "HOME=" + step.home}
+		c.Stdin = strings.NewReader("{cluster: a, listen: '127.0.0.1:0', security: {insecure: true}}")
+		if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), step.want) {
+			t.Errorf("%+v: %v: %s", step, err, out)
+		}
+	}
+}

@@ -33,19 +33,51 @@ func (a API) SocketMode() string {
 	}
 }
 
-// EntriesFolder returns the directory in which a sidecar saves its entries, or an empty string if it saves none.
-// isVolatile reports that the directory lies next to the sockets, which a reboot often removes.
+// EntriesFolder returns the directory in which a node saves its entries, or an empty string if it saves none.
+// isVolatile reports that the directory lies next to the sockets, which a reboot often removes. It creates a directory
+// in the user's home, because only that shows whether the user can write there.
 func (c *Config) EntriesFolder() (folder string, isVolatile bool) {
-	// A pod's own volumes are in memory and only fit the sockets, so its user must provide one.
-	if c.State.Folder != "" || isChartPod() {
+	switch {
+	case c.State.Folder != "" || isChartPod(): // a pod's own volumes are in memory and only fit the sockets
 		return c.State.Folder, false
-	}
-	if list := filepath.SplitList(os.Getenv(envStateDirectory)); len(list) > 0 && list[0] != "" {
-		// The directory can be the application's. The name of a cluster can contain a slash.
-		return filepath.Join(list[0], "starling-"+url.PathEscape(c.Cluster)), false
-	}
-	if c.AdminSocket() == "" { // the working directory is not this node's own
+	case unitStateDirectory() != "":
+		return c.folderIn(unitStateDirectory()), false
+	case c.SavesInHome():
+		folder = c.folderIn(userStateDirectory())
+		if !filepath.IsAbs(folder) || os.MkdirAll(folder, 0o700) != nil {
+			return "", false
+		}
+		return folder, false
+	case c.AdminSocket() == "": // the working directory is not this node's own
 		return "", false
+	default:
+		return c.AdminSocket() + ".state", true
 	}
-	return c.AdminSocket() + ".state", true
+}
+
+// SavesInHome reports whether the entries belong into the user's state directory, because they would be removed
+// together with the sockets. No other node uses it, because it would join the entries of unrelated tests.
+func (c *Config) SavesInHome() bool {
+	hasOtherPlace := c.State.Folder != "" || isChartPod() || unitStateDirectory() != "" || c.Admin.Socket != ""
+	return c.HasTemporarySocket && !hasOtherPlace
+}
+
+// folderIn returns the cluster's folder in a directory that can be the application's too.
+func (c *Config) folderIn(directory string) string {
+	return filepath.Join(directory, "starling-"+url.PathEscape(c.Cluster)) // the name can contain a slash
+}
+
+func unitStateDirectory() string {
+	if list := filepath.SplitList(os.Getenv(envStateDirectory)); len(list) > 0 {
+		return list[0]
+	}
+	return ""
+}
+
+// userStateDirectory follows the XDG Base Directory Specification. The result is relative if the user has no home.
+func userStateDirectory() string {
+	if directory := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(directory) {
+		return directory
+	}
+	return filepath.Join(os.Getenv("HOME"), ".local", "state")
 }

@@ -1,6 +1,9 @@
 package config
 
-import "testing"
+import (
+	"path/filepath"
+	"testing"
+)
 
 func TestTheSocketIsOpenToAllOnlyWhereSomethingElseDecides(t *testing.T) {
 	for _, c := range []struct{ api, pod, want string }{
@@ -47,5 +50,34 @@ func TestANodeWithoutSocketsSavesNothingInTheWorkingDirectory(t *testing.T) {
 	cfg.API.Socket = ""
 	if got, _ := cfg.EntriesFolder(); got != "" {
 		t.Errorf("got the folder %q", got)
+	}
+}
+
+func TestOnlyATemporarySocketMovesTheEntriesToTheUsersStateDirectory(t *testing.T) {
+	home := t.TempDir()
+	inHome := filepath.Join(home, ".local/state/starling-shop")
+	for _, c := range []struct {
+		home, xdg, systemd, admin, want string
+		isLasting, savesInHome          bool
+	}{
+		{home: home, want: inHome, savesInHome: true},
+		{home: home, xdg: "relative", want: inHome, savesInHome: true},
+		{home: home, xdg: home, want: filepath.Join(home, "starling-shop"), savesInHome: true},
+		{home: "", savesInHome: true},
+		{home: "/dev/null", savesInHome: true},
+		{home: home, systemd: "/var/lib/cart", want: "/var/lib/cart/starling-shop"},
+		{home: home, admin: "/srv/admin.sock", want: "/srv/admin.sock.state"},
+		{home: home, isLasting: true, want: "/run/starling/admin.sock.state"},
+	} {
+		t.Setenv("HOME", c.home)
+		t.Setenv("XDG_STATE_HOME", c.xdg)
+		t.Setenv(envStateDirectory, c.systemd)
+		cfg := Default()
+		cfg.Cluster = "shop"
+		cfg.Admin.Socket = c.admin
+		cfg.HasTemporarySocket = !c.isLasting
+		if got, _ := cfg.EntriesFolder(); got != c.want || cfg.SavesInHome() != c.savesInHome {
+			t.Errorf("%+v: got %q and %t", c, got, cfg.SavesInHome())
+		}
 	}
 }

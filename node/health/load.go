@@ -2,9 +2,6 @@ package health
 
 import (
 	"fmt"
-	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -136,56 +133,4 @@ func (f Facts) groups() (findings []Finding) {
 		findings = append(findings, c)
 	}
 	return findings
-}
-
-// Saved is the file with the settings and counters of the replicated state.
-type Saved struct {
-	Folder string // empty: nothing is saved
-	Error  string // why the file cannot be written
-
-	IsVolatile bool // the folder lies next to the sockets
-}
-
-// written returns a finding only if entries are saved. troubles are the problems of other files. The entries are
-// written only after a change, so their last success proves nothing if another file in the folder has one.
-func (s Saved) written(troubles []string) []Finding {
-	isInFolder := func(trouble string) bool { return strings.Contains(trouble, filepath.Clean(s.Folder)+"/") }
-	if s.Folder == "" || (s.Error == "" && slices.ContainsFunc(troubles, isInFolder)) {
-		return nil
-	}
-	c := Finding{
-		Name: CheckSaved, OK: s.Error == "", What: "settings and counters can be saved", Saw: "in " + s.Folder,
-		Fix: "free space on this disk, or give the sidecar's user access to the folder, or set state.folder; " +
-			"until then, the latest changes are lost if all nodes stop",
-	}
-	if !c.OK {
-		c.Saw = s.Error
-	}
-	return []Finding{c}
-}
-
-// volatile returns a note if the entries are saved in a place that the operator has not chosen to last.
-func (s Saved) volatile() []Finding {
-	if !s.IsVolatile {
-		return nil
-	}
-	return []Finding{{
-		Name: CheckSaved, OK: true, What: "settings and counters survive a restart",
-		Saw: "a reboot can lose the entries that are saved in " + s.Folder,
-		Fix: "to keep them when all machines reboot, set state.folder or the systemd unit's StateDirectory, " +
-			"and restart one sidecar at a time",
-	}}
-}
-
-// unused returns a note for each state file that a sidecar has not read.
-func (f Facts) unused() (notes []Finding) {
-	for _, file := range f.Unused {
-		notes = append(notes, Finding{
-			Name: CheckSaved, OK: true, What: "saved settings and counters were read",
-			Saw: file.Path + " was not read: " + file.Why,
-			Fix: "if all nodes were stopped and settings are missing now, run `starling state restore " + file.Path +
-				"` on one node; delete the file when you no longer need it",
-		})
-	}
-	return notes
 }

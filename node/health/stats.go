@@ -32,6 +32,10 @@ type Stats struct {
 	// FailingSources names the discovery sources that fail. They are not in Problems, because the node can be healthy.
 	FailingSources []string `json:"failing_sources,omitempty"`
 
+	// Saves has each state group in which the node has settings or counters, and whether it saves them. The empty name
+	// stands for the buckets without a group.
+	Saves map[string]bool `json:"saves"`
+
 	Key     string   `json:"key"`     // fingerprint of the pre-shared key or certificate authority that this node uses
 	Accepts []string `json:"accepts"` // fingerprints of those that it accepts
 }

@@ -46,6 +46,21 @@ func (s *Store) Buckets() []Bucket {
 // Buckets returns all buckets of this node, whatever the rules for users are.
 func (s *Service) Buckets() []Bucket { return s.store.Buckets() }
 
+// SharedGroups returns the state groups in which this node has settings or counters, sorted. The empty name stands for
+// the buckets without a group.
+func (s *Service) SharedGroups() []string {
+	s.store.mu.RLock()
+	defer s.store.mu.RUnlock()
+	var groups []string
+	for p := range s.store.policies { // any order: sorted below
+		if p.policy != Owned {
+			groups = append(groups, protocol.GroupOfKey(FullKey(p.bucket, "")))
+		}
+	}
+	slices.Sort(groups)
+	return slices.Compact(groups)
+}
+
 // ApplyDeleted notes the memory of deleted and expired keys.
 func (s *Store) ApplyDeleted(changed []protocol.SharedDeleted) {
 	s.mu.Lock()

@@ -5,6 +5,7 @@
 //	app, err := client.Dial(t.Context(), client.Options{Socket: cluster.Socket("node-1")})
 //
 // Connections can be cut, and nodes can be killed and started again. The sidecars have their defaults and use loopback addresses.
+// They save no entries.
 package clienttest
 
 import (
@@ -132,7 +133,7 @@ func (c *Cluster) run(name string) {
 	for _, n := range c.nodes {
 		contacts.Contacts = append(contacts.Contacts, n.Overlay().Addr().String())
 	}
-	o := node.Options{Config: cfg, Log: node.UseLogger(slog.New(slog.DiscardHandler))}
+	o := node.Options{Config: cfg, Log: node.UseLogger(slog.New(slog.DiscardHandler)), SavesNoEntries: true}
 	err := cfg.Validate(name)
 	if err == nil && len(contacts.Contacts) > 0 {
 		o.Sources, err = config.SourcesOf([]discovery.Options{contacts})

@@ -2,9 +2,11 @@ package clienttest_test
 
 import (
 	"context"
+	"os"
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/rpc/client/clienttest"
 )
@@ -105,5 +107,21 @@ func TestTheNodesHaveJoinedAndAreReady(t *testing.T) {
 		if err != nil || !s.Joined || !s.Ready {
 			t.Errorf("%s: %+v, %v", name, s, err)
 		}
+	}
+}
+
+func TestAClusterSavesNoEntries(t *testing.T) {
+	directory := t.TempDir()
+	t.Setenv("STATE_DIRECTORY", directory)
+	status, err := counter(t, clienttest.Start(t, 1).Socket("node-1"), "").Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	savesNothing := false
+	for _, f := range status.GetFindings() {
+		savesNothing = savesNothing || f.GetWhat() == health.WhatSavesNothing
+	}
+	if files, _ := os.ReadDir(directory); !savesNothing || len(files) > 0 {
+		t.Errorf("got the findings %v and the files %v", status.GetFindings(), files)
 	}
 }

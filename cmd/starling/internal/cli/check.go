@@ -128,10 +128,10 @@ func checkNode(ctx context.Context, sidecar API, version string, expect uint32) 
 	}
 	keys := checkKeys(stats.GetVerdicts())
 	health.DoubtKeys(keys, s)
-	return append([]*starlingv1.Finding{
+	return slices.Concat([]*starlingv1.Finding{
 		{Ok: true, What: "the sidecar is running", Saw: fmt.Sprintf("%s at %s", s.GetSelf().GetName(), sidecar.Socket)}, checkVersion(s, version),
 		keys,
-	}, health.Findings(s, members.GetMembers(), pinged, expect)...), nil
+	}, health.Findings(s, members.GetMembers(), pinged, expect), health.UnsavedEntries(stats.GetVerdicts())), nil
 }
 
 func checkVersion(s *starlingv1.GetStatusResponse, version string) *starlingv1.Finding {

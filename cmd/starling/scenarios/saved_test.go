@@ -1,0 +1,41 @@
+package scenarios
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+)
+
+// wantNoFinding fails the test if `starling check` prints a text.
+func (w world) wantNoFinding(n *nodetest.Node, text string) {
+	w.t.Helper()
+	w.Sleep(2 * time.Second) // findings are reused for a moment
+	if said, _ := w.run(n, "check"); strings.Contains(said, text) {
+		w.t.Errorf("%s reports %q:\n%s", n.Name, text, said)
+	}
+}
+
+func TestCheckNotesEntriesThatNoNodeSaves(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
+		if n.Name == "node-2" {
+			return fmt.Sprintf("state: {folder: %q}", stateFolder(n))
+		}
+		return "state: {groups: [shop]}"
+	}}, func(t *testing.T, w world) {
+		pod, saving := w.Node(1), w.Node(2)
+		wantWords(t, "the status", w.must(pod, "status"), "this node saves nothing")
+		w.must(pod, "state put online@shop ada web --policy owned")
+		w.must(pod, "state put flags dark on")
+		w.wantNoFinding(pod, "no node saves")
+
+		w.must(pod, "state put carts@shop ada milk")
+		w.awaitFinding(saving, spread, "no node saves the settings and counters of these state groups: shop")
+
+		w.must(pod, "state delete carts@shop ada")
+		saving.Stop()
+		w.awaitFinding(pod, 2*time.Minute, "no node saves the settings and counters")
+	})
+}
