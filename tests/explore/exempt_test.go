@@ -1,0 +1,240 @@
+package explore
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// A call cannot be right in two situations that look the same to each node and each disk that it can reach. If it has
+// to succeed in one of them, it also succeeds in the other. The news of a perfect sidecar shows these situations.
+//
+// A false success is unavoidable only if, by that news, each missed machine has ended or does not exist, and no other
+// machine is unaccounted for. TestOnlyTwinsAreExempt has a sequence and its twin for each kind.
+
+// The kinds of false success that no design can avoid.
+const (
+	// No list and no sidecar has ever announced the machine. In the twin, it does not exist.
+	unannounced kind = "unannounced"
+	// It was announced, but the news had no way to the caller: the others were cut off, had no sidecar, or have lost
+	// their disks. In the twin, it does not exist.
+	unheard kind = "unheard"
+	// Its sidecar stopped while nothing served there. Then it served again, without a sidecar or out of reach, and no
+	// list names it, or only a DNS record that may be stale. In the twin, it stays off after a scale-in.
+	returned kind = "returned"
+	// An operator ran `starling forget`, and it serves out of reach. In the twin, the operator is right.
+	forgotten kind = "forgotten"
+	// DNS dropped it after its last news, because it was off for a moment. It serves again out of reach before DNS
+	// shows that. In the twin, it stays off, and DNS is the only one that can retire it.
+	dropped kind = "dropped"
+	// One of these held at the start of the call, but news of the machine's sidecar was on its way. Each design has
+	// such a window. Its length is an allowance, contactTime: only the first round trip is beyond any design.
+	joining kind = "joining"
+)
+
+// A view is the news that a call can collect: that of the caller, and that of the machines that ran it.
+type view map[int]news
+
+func (w *world) viewOf(c *call, at *moment) view {
+	v := view(maps.Clone(at.machines[c.from].heard))
+	for _, f := range at.machines {
+		if w.all[f.id].runsOf(c) == 0 {
+			continue
+		}
+		for id, n := range f.heard {
+			if n.number > v[id].number {
+				v[id] = n
+			}
+		}
+	}
+	return v
+}
+
+// hasSuccessor reports whether a view has a later machine with the name or the address of m.
+func (w *world) hasSuccessor(v view, m *machine) bool {
+	return slices.ContainsFunc(w.all[m.id+1:], func(later *machine) bool {
+		_, isHeard := v[later.id]
+		return isHeard && (later.name == m.name || later.ip == m.ip)
+	})
+}
+
+// lists returns whether the caller's source names a machine as one that should serve.
+func (w *world) lists(c *call, m *machine) func(*moment) bool {
+	return func(at *moment) bool {
+		if w.discovery == byKubernetes {
+			return m.id < len(at.machines) && at.machines[m.id].pod == podReady
+		}
+		return c.from >= len(at.machines) || slices.Contains(at.machines[c.from].contacts, m.ip)
+	}
+}
+
+// excuse returns why a perfect caller does not expect a machine in a call. It is empty if the caller does expect it.
+func (w *world) excuse(c *call, m *machine) kind {
+	before, isHeard := w.viewOf(c, c.began)[m.id]
+	after := w.viewOf(c, c.ended)[m.id]
+	wasDrained := func(n news) bool { return c.began.at.Sub(n.drainedAt) <= staleTime+downTime }
+	isDrain := wasDrained(before) || wasDrained(after)
+	hasSelector := w.has(selectServing | selectGroup)
+	switch {
+	case m.runsOf(c) > 0:
+		return w.excuseWorker(c, m)
+	case hasSelector && w.mayLookIdle(c, m):
+		return returned
+	case w.has(requireServing) && w.isJustReady(c, m):
+		return joining
+	case w.has(requireServing) && w.mayLookIdle(c, m) && w.isReconnecting(c, m) && !w.has(withPort):
+		return joining
+	case m.id == c.from:
+		return ""
+	case isDrain && !w.has(requireServing) && w.isConnected(c, m):
+		return "" // its sidecar can tell that the application still runs
+	case isDrain, w.has(requireServing) && before.at.Equal(before.drainedAt) && isHeard:
+		return returned // even if a list names it, which is why an operator drains
+	case w.isListed(c, m):
+		return ""
+	case !isHeard && !w.isAnnounced(c, m):
+		return unannounced
+	case !isHeard:
+		return unheard
+	case before.end != "":
+		return before.end
+	case after.end != "":
+		return after.end
+	case w.listsAll() && before.at.Before(c.began.at) && w.isDropped(m, before.at.Add(-w.listTime()), c.ended.at):
+		return dropped
+	case w.isConnected(c, m):
+		return ""
+	case w.has(requireServing) && w.mayLookIdle(c, m):
+		return returned
+	case !before.hasServed && !w.isMissedFirstHand(c, m):
+		return unannounced
+	default:
+		return ""
+	}
+}
+
+// excuseWorker judges a machine on which only some processes ran a call. A publish keeps its place in the order, so it
+// cannot wait for a worker that has not connected to a new sidecar yet. In the twin, that worker has exited.
+func (w *world) excuseWorker(c *call, m *machine) kind {
+	if w.has(withTopic) && w.isReconnecting(c, m) {
+		return joining
+	}
+	return ""
+}
+
+// isListed reports whether the caller's source makes it expect a machine, whatever the news is.
+func (w *world) isListed(c *call, m *machine) bool {
+	if !w.always(c.began.at.Add(-w.listTime()), c.ended.at, w.lists(c, m)) {
+		return false
+	}
+	if !w.listsAll() || w.discovery == bySamples {
+		// A node that has met nobody cannot tell whether its seeds hide a cluster. One that has met any other node takes
+		// a silent seed for one that is retired or has not started yet, or no cluster could outlive its seeds.
+		return !c.ended.machines[c.from].hasMet
+	}
+	return !w.mayBeStale(w.viewOf(c, c.began), m, c.began.at.Add(-contactTime), c.began.at.Add(-w.listTime())) &&
+		!w.mayBeStale(w.viewOf(c, c.ended), m, c.began.at, c.began.at)
+}
+
+// mayLookIdle reports whether the last news of a machine can be that no process serves there.
+func (w *world) mayLookIdle(c *call, m *machine) bool {
+	idle, isKnown := c.ended.machines[c.from].idle[m.id]
+	return isKnown && idle >= c.began.machines[c.from].heard[m.id].number
+}
+
+// isReconnecting reports whether a call overlaps the time in which the workers of a machine connect to its sidecar.
+func (w *world) isReconnecting(c *call, m *machine) bool {
+	return c.began.at.Sub(c.ended.machines[m.id].runsSince) < reconnectTime
+}
+
+// isJustReady reports whether a pod has become ready too recently for each sidecar to know that.
+func (w *world) isJustReady(c *call, m *machine) bool {
+	return w.discovery == byKubernetes && !w.isListed(c, m)
+}
+
+// isConnected reports whether one sidecar of the caller and one of a machine have reached each other throughout a
+// call, and for long enough before it that no outage has left a trace.
+func (w *world) isConnected(c *call, m *machine) bool {
+	return w.always(c.began.at.Add(-downTime), c.ended.at, func(at *moment) bool {
+		if max(c.from, m.id) >= len(at.machines) {
+			return false
+		}
+		f := &at.machines[m.id]
+		return f.reaches(&at.machines[c.from]) && !f.isStopping
+	}) && w.isHeardFirstHand(c, m)
+}
+
+// isHeardFirstHand reports whether the caller's present sidecar has had news from a sidecar of a machine while both
+// ran. It then needs no disk to know the machine.
+func (w *world) isHeardFirstHand(c *call, m *machine) bool {
+	n := c.began.machines[c.from].heard[m.id]
+	return !n.isHasty && n.at.After(c.ended.machines[c.from].startedAt)
+}
+
+// isMissedFirstHand reports whether a machine was a member for the caller's present sidecar less than a minute ago. So
+// long, even a sidecar without an application counts. Later it looks like a gateway that was removed.
+func (w *world) isMissedFirstHand(c *call, m *machine) bool {
+	isLeaving := func(at *moment) bool { return m.id < len(at.machines) && at.machines[m.id].isStopping }
+	last := c.began.machines[c.from].heard[m.id].at
+	return w.isHeardFirstHand(c, m) && c.ended.at.Sub(last) < time.Minute && !w.sometime(last, c.ended.at, isLeaving)
+}
+
+// mayBeStale reports whether the DNS record of a machine can be the remains of an orderly end at its address: the end
+// is recent at the time at, and DNS has not dropped the record before the time read.
+func (w *world) mayBeStale(v view, m *machine, at, read time.Time) bool {
+	var last news
+	for id, n := range v {
+		if w.all[id].ip == m.ip && n.number > last.number {
+			last = n
+		}
+	}
+	isRecent := last.end == returned && at.Sub(last.at) <= staleTime
+	return w.discovery == byDNS && isRecent && !w.isDropped(m, last.at, read)
+}
+
+// isDropped reports whether the list has had a machine and then lacked it, within a period.
+func (w *world) isDropped(m *machine, from, to time.Time) bool {
+	moments := w.during(from, to)
+	has := func(at *moment) bool { return slices.Contains(at.records, m.ip) }
+	first := slices.IndexFunc(moments, has)
+	return first >= 0 && slices.ContainsFunc(moments[first:], func(at *moment) bool { return !has(at) })
+}
+
+// isJoining reports whether a perfect caller hears from the sidecar of a machine just after the start of a call.
+func (w *world) isJoining(c *call, m *machine) bool {
+	return c.began.machines[m.id].runs() && w.sometime(c.began.at, c.began.at.Add(contactTime), func(at *moment) bool {
+		if c.from >= len(at.machines) {
+			return false
+		}
+		n := at.machines[c.from].heard[m.id]
+		return n.end == "" && !n.at.Before(c.began.at)
+	})
+}
+
+func (w *world) isHeardOf(c *call, m *machine) bool {
+	_, isHeard := w.viewOf(c, c.began)[m.id]
+	return isHeard
+}
+
+// isAnnounced reports whether another machine had heard of m before a call, or had it on its list.
+func (w *world) isAnnounced(c *call, m *machine) bool {
+	return slices.ContainsFunc(c.began.machines, func(f facts) bool {
+		_, isHeard := f.heard[m.id]
+		return f.id != m.id && (isHeard || slices.Contains(f.contacts, m.ip))
+	})
+}
+
+// hasDoubt reports whether a perfect caller expects a machine that it has not reached. It would then not report a
+// success, whether that machine serves or not.
+func (w *world) hasDoubt(c *call) bool {
+	v := w.viewOf(c, c.ended)
+	for _, m := range w.all[:len(c.began.machines)] {
+		isReached := func(at *moment) bool { return at.machines[c.from].reaches(&at.machines[m.id]) }
+		_, isHeard := v[m.id]
+		isAsked := m.runsOf(c) > 0 || (isHeard && w.sometime(c.began.at, c.ended.at, isReached))
+		if !isAsked && !w.hasSuccessor(v, m) && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
+			return true
+		}
+	}
+	return false
+}
