@@ -50,24 +50,27 @@
 // Each side of a partition has a leader, and after the partition only the one with the higher turn loses its role. For seconds after
 // a leader has stopped to respond, there can be two. So a leader is suitable for work that may run twice.
 //
-// # The file
+// # The files
 //
-// A [Saver] saves the shared entries of the replicated state in a file, so that settings and counters survive when all nodes
-// stop. When the sidecar starts, it reads the file and passes the entries to the overlay.
+// A [Saver] saves the shared entries of the replicated state, so that settings and counters survive when all nodes
+// stop. Each state group has its own file, so a sidecar outside of a group never touches its entries. A save appends
+// what has changed. A file is written whole at the start and the stop, once a day, and when it has doubled.
+//
+// # Files that the node does not read
+//
+// Neither a mistake in the configuration nor another sidecar in the same folder may delete the last copy of an entry.
+// So a sidecar never replaces a file that it has not read. At its start, and whenever another process has changed the
+// file, it merges it, or else sets it aside under another name. That happens to a file that is damaged, too large for
+// the memory, too old, or from another cluster or environment. Each start looks at those files again, so clusters can
+// take turns in a folder. `starling state restore` reads any of them.
 //
 // # Old files
 //
-// A file is like a node that was suspended since the file was written. Its entries can be merged as long as the other nodes remember
-// what was deleted meanwhile, see overlay/internal/state/shared. Older files are kept under another name, and are not read. Only an operator can know
-// that all nodes were stopped, so that nothing was deleted. Then `starling state restore` writes the entries again.
+// A file is like a node that was suspended since the file was written. Its entries can be merged as long as the other
+// nodes remember what was deleted meanwhile, see overlay/internal/state/shared.
 //
-// # Entries that the node does not keep
+// # Errors of the files
 //
-// A mistake in the configuration must not delete the last copy of an entry. The entries of a state group that the node has left move to a file of
-// their own, which it reads when it is in the group again. A file that does not fit into the memory is kept like an old one.
-//
-// # Errors of the file
-//
-// The sidecar works without the file. Errors are in the log and in [SaverStatus], which `starling check` shows. The last complete file stays until
-// the next one is complete.
+// The sidecar works without them. Errors are in the log and in [SaverStatus], which `starling check` shows. The last
+// complete state stays until the next one is complete.
 package buckets

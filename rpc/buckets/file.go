@@ -9,15 +9,22 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/overlay/wire"
 )
 
-// A file consists of parts. Each part begins with its length (4 bytes, big-endian). The first part is the head, in JSON, and the
-// others are messages of the overlay with entries. An empty part is the last one. A checksum of everything before it follows (CRC-32C).
+// A file consists of blocks. The first one has all entries. Each further one has those that have changed since, and
+// only the key of those that are gone. A kill can cut the last block, so the file ends with the last complete one.
+// 0.16.0 reads only the first block.
+//
+// A block consists of parts. Each part begins with its length (4 bytes, big-endian). The first part is the head, in
+// JSON, and the others are messages of the overlay with entries. An empty part is the last one. A checksum of the
+// block follows (CRC-32C).
 
 // format is the version of the format.
 const format = 1
@@ -25,28 +32,41 @@ const format = 1
 // partBytes is the size at which a part with entries ends. It can be larger by one entry.
 const partBytes = 256 << 10
 
+// head describes the writer of a block. That of the last block describes the file.
 type head struct {
 	Format  int       `json:"format"`
 	Cluster string    `json:"cluster"`
 	Saved   time.Time `json:"saved"`
+	Node    string    `json:"node,omitempty"` // its name
+	Key     string    `json:"key,omitempty"`  // a fingerprint, or noKey; empty in a file of 0.16.0
+}
+
+// content is what the complete blocks of a file have.
+type content struct {
+	head
+	entries map[string]*protocol.SharedEntry // by key
+
+	begun      time.Time // when the first block was saved
+	firstBytes int64     // of the first block
+	bytes      int64     // of all complete blocks
 }
 
 // Saved is the content of a file.
 type Saved struct {
 	Cluster string
-	At      time.Time // when it was saved
-	Entries []protocol.SharedEntry
+	At      time.Time              // when it was saved
+	Entries []protocol.SharedEntry // sorted by key
 }
 
 func newSum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-func writeFile(to io.Writer, h head, entries []*protocol.SharedEntry) error {
+func writeBlock(to io.Writer, h head, entries []*protocol.SharedEntry) error {
 	text, err := json.Marshal(h)
 	if err != nil {
 		return fmt.Errorf("encode the head: %w", err)
 	}
 	sum := newSum()
-	w := bufio.NewWriterSize(io.MultiWriter(to, sum), partBytes)
+	w := bufio.NewWriter(io.MultiWriter(to, sum))
 	add := func(part []byte) { // Flush returns the errors
 		_, _ = w.Write(binary.BigEndian.AppendUint32(nil, uint32(len(part))))
 		_, _ = w.Write(part)
@@ -74,25 +94,90 @@ var errDamaged = errors.New("the file is damaged")
 
 // ReadFile reads a file.
 func ReadFile(path string) (Saved, error) {
+	c, err := readContent(path)
+	return Saved{Cluster: c.Cluster, At: c.Saved, Entries: c.list()}, err
+}
+
+// list returns the entries, sorted by key.
+func (c *content) list() []protocol.SharedEntry {
+	list := make([]protocol.SharedEntry, 0, len(c.entries))
+	for _, key := range slices.Sorted(maps.Keys(c.entries)) {
+		list = append(list, *c.entries[key])
+	}
+	return list
+}
+
+func readContent(path string) (content, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return Saved{}, err
+		return content{}, err
 	}
 	defer func() { _ = f.Close() }() // nothing was written
 	return read(bufio.NewReaderSize(f, partBytes))
 }
 
-func read(from io.Reader) (s Saved, err error) {
+func read(from io.Reader) (content, error) {
+	c := content{entries: map[string]*protocol.SharedEntry{}}
+	r := &countingReader{from: from}
+	for {
+		h, entries, err := readBlock(r)
+		switch isFirst := c.bytes == 0; {
+		case r.err != nil: // the rest may be readable later, so it must not count as cut off
+			return content{}, r.err
+		case err != nil && isFirst:
+			return content{}, err
+		case err != nil:
+			return c, nil
+		case isFirst:
+			c.begun = h.Saved
+			c.firstBytes = r.bytes
+		}
+		c.head = h
+		c.bytes = r.bytes
+		for _, e := range entries {
+			c.entries[e.Key] = &e
+			if isSame(&e, &protocol.SharedEntry{}) {
+				delete(c.entries, e.Key)
+			}
+		}
+	}
+}
+
+// isSame reports whether two entries have the same content, whatever their keys are.
+func isSame(a, b *protocol.SharedEntry) bool {
+	if a == b {
+		return true
+	}
+	hasSameValues := slices.Equal(a.Versions, b.Versions) && slices.Equal(a.Replaced, b.Replaced)
+	return hasSameValues && slices.Equal(a.Counts, b.Counts) && a.Cleared == b.Cleared && a.ClearedAt == b.ClearedAt
+}
+
+// countingReader notes how much was read, and any error but the end.
+type countingReader struct {
+	from  io.Reader
+	bytes int64
+	err   error
+}
+
+func (r *countingReader) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	r.bytes += int64(n)
+	if err != nil && !errors.Is(err, io.EOF) {
+		r.err = err
+	}
+	return n, err
+}
+
+func readBlock(from io.Reader) (h head, entries []protocol.SharedEntry, err error) {
 	sum := newSum()
 	r := io.TeeReader(from, sum)
-	var h head
 	if json.Unmarshal(readPart(r), &h) != nil {
-		return s, errDamaged
+		return h, nil, errDamaged
 	}
 	if h.Format != format {
-		return s, fmt.Errorf("the file has format %d, and this version of Starling reads only format %d", h.Format, format)
+		const text = "the file has format %d, and this version of Starling reads only format %d"
+		return h, nil, fmt.Errorf(text, h.Format, format)
 	}
-	s.Cluster, s.At = h.Cluster, h.Saved
 	for {
 		part := readPart(r)
 		if len(part) == 0 {
@@ -101,15 +186,15 @@ func read(from io.Reader) (s Saved, err error) {
 		m, _ := wire.Parse(part)
 		replicas, ok := m.(protocol.StateReplicas)
 		if !ok {
-			return s, errDamaged
+			return h, nil, errDamaged
 		}
-		s.Entries = append(s.Entries, replicas.Shared...)
+		entries = append(entries, replicas.Shared...)
 	}
 	want, got := sum.Sum32(), make([]byte, 4)
 	if _, err := io.ReadFull(from, got); err != nil || binary.BigEndian.Uint32(got) != want {
-		return s, errDamaged
+		return h, nil, errDamaged
 	}
-	return s, nil
+	return h, entries, nil
 }
 
 // readPart returns nothing if the file ends too early. Then the checksum is missing too.

@@ -2,10 +2,6 @@ package buckets
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -21,12 +17,8 @@ import (
 
 const (
 	fileName = "entries"
-	// saveEvery is the time between two files. If all nodes crash at once, the changes since the last file are lost.
+	// saveEvery is the time between two saves. If all nodes crash at once, the changes since the last one are lost.
 	saveEvery = 10 * time.Second
-	// renewEvery is the time after which a file is written again although the entries are the same, because its age decides whether it is read.
-	renewEvery = time.Hour
-	// futureMax is how far in the future a file can be. The age of such a file is not known.
-	futureMax = time.Hour
 )
 
 // SaverMesh is the part of the overlay that the package uses.
@@ -39,13 +31,19 @@ type SaverMesh interface {
 type SaverConfig struct {
 	Folder  string   // empty: nothing is saved
 	Cluster string   // a file of another cluster is not read
+	Node    string   // the name of the node
 	Groups  []string // the state groups of the node
 	Bytes   int      // the size of the entries without a group that the node accepts, and that of the entries of all its groups
 	// ReadFor is the maximum age of a file that is read. It must not be longer than the time for which nodes remember deletions.
 	ReadFor time.Duration
+	// Fingerprints returns those of the keys or CAs that the node accepts, with its own first. None means no security.
+	Fingerprints func() []string
+	// NeedsSameKey makes a file with another key foreign even if it has the name of this node. That is for the user's
+	// state directory, because one machine can deploy to several environments.
+	NeedsSameKey bool
 }
 
-// Saver writes and reads the file of one node.
+// Saver writes and reads the files of one node.
 type Saver struct {
 	cfg    SaverConfig
 	mesh   SaverMesh
@@ -53,18 +51,16 @@ type Saver struct {
 	copied chan protocol.SharedCopied
 	urgent chan struct{} // see SaveSoon; capacity 1
 
-	readCommon, readGroups int // bytes of the entries that were read, see Config.Bytes
+	undeleted disk.Reread[[]UnusedFile] // see Unused
 
-	unused    []UnusedFile              // set by NewSaver, never changed
-	undeleted disk.Reread[[]UnusedFile] // those of them that still exist
+	saving   chan struct{} // has a value while files are written; guards journals, digest and merged
+	journals []*journal    // the groups come first, because 0.16.0 has the only copy of their entries in the last file
+	digest   uint64        // of the entries in the files
+	merged   []readFile    // files that were set aside and have been read; the next save deletes them
 
-	saving  sync.Mutex // held while the file is written; guards digest, savedAt and merged
-	digest  uint64     // of the entries in the file
-	savedAt time.Time
-	merged  []string // files of groups that were read, and are not needed after the next save
-
-	mu     sync.Mutex // guards status
+	mu     sync.Mutex // guards the rest
 	status SaverStatus
+	unused []UnusedFile
 }
 
 // SaverStatus has what an operator should know.
@@ -73,89 +69,47 @@ type SaverStatus struct {
 	Error  string // why the last file could not be written; empty: it was written
 }
 
-// NewSaver passes the entries in the file to mesh, and returns a Saver that does nothing until Run or Save is called.
+// NewSaver passes the entries in the files to mesh, and returns a Saver that does nothing until Run or Save is called.
 func NewSaver(cfg SaverConfig, mesh SaverMesh, log *slog.Logger) *Saver {
-	s := &Saver{cfg: cfg, mesh: mesh, log: log, copied: make(chan protocol.SharedCopied, 1), status: SaverStatus{Folder: cfg.Folder}}
-	s.urgent = make(chan struct{}, 1)
-	if cfg.Folder != "" {
-		s.removeParts()
-		s.findUnused()
-		s.read(s.path(), time.Now())
-		for _, group := range cfg.Groups {
-			if path := s.groupPath(group); s.read(path, time.Now()) {
-				s.merged = append(s.merged, path)
-			}
-		}
+	s := &Saver{
+		cfg: cfg, mesh: mesh, log: log, status: SaverStatus{Folder: cfg.Folder},
+		copied: make(chan protocol.SharedCopied, 1), urgent: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 	}
+	if cfg.Folder == "" {
+		return s
+	}
+	for _, group := range slices.Concat(cfg.Groups, []string{""}) {
+		s.journals = append(s.journals, &journal{group: group, path: s.pathOf(group)})
+	}
+	defer atomicfile.LockDir(cfg.Folder)()
+	s.removeParts()
+	_ = s.load(s.journals, true) // the first save tries again, and reports the error
 	return s
 }
 
-func (s *Saver) path() string { return filepath.Join(s.cfg.Folder, fileName) }
-
-// groupPath returns the path of the file for a group that the node has left.
-func (s *Saver) groupPath(group string) string { return s.path() + "@" + group }
-
-// read passes the entries in a file to the overlay, and reports whether it did. It renames a file that cannot be used.
-func (s *Saver) read(path string, now time.Time) bool {
-	saved, err := ReadFile(path)
-	switch age := now.Sub(saved.At); {
-	case errors.Is(err, fs.ErrNotExist):
-		return false
-	case err != nil:
-	case len(saved.Entries) == 0:
-		return false
-	case !slices.ContainsFunc(saved.Entries, isOfUser) && (saved.Cluster != s.cfg.Cluster || age.Abs() > s.cfg.ReadFor):
-		return false // it has nothing that an operator could restore
-	case saved.Cluster != s.cfg.Cluster:
-		err = fmt.Errorf("it belongs to the cluster %s", saved.Cluster)
-	case age < -futureMax:
-		err = fmt.Errorf("it was saved on %s, which is in the future; the clock of this machine was wrong, or is wrong now", saved.At.Format(time.RFC3339))
-	case age > s.cfg.ReadFor:
-		err = fmt.Errorf("it was saved on %s, and after %v entries could return that were deleted since", saved.At.Format(time.RFC3339), s.cfg.ReadFor)
-	default:
-		if err = s.merge(saved.At, saved.Entries); err == nil {
-			s.log.Info("read the saved settings and counters", "path", path, "saved", saved.At, "entries", len(saved.Entries))
-			return true
-		}
+// pathOf returns the path of the file for a state group. The empty name stands for the entries without a group.
+func (s *Saver) pathOf(group string) string {
+	if group == "" {
+		return filepath.Join(s.cfg.Folder, fileName)
 	}
-	path = s.setAside(path, err)
-	s.log.Warn("did not read the saved settings and counters; if all nodes were stopped, restore them with starling state restore",
-		"path", path, "why", err)
-	return false
+	return filepath.Join(s.cfg.Folder, fileName+"@"+group)
 }
 
-// merge passes saved entries to the overlay. It returns an error if the file must be kept, because the next one would lack some of them.
-func (s *Saver) merge(at time.Time, entries []protocol.SharedEntry) error {
-	others := map[string][]*protocol.SharedEntry{}
-	for i := range entries {
-		switch group := protocol.GroupOfKey(entries[i].Key); {
-		case group == "":
-			s.readCommon += entries[i].Size()
-		case slices.Contains(s.cfg.Groups, group):
-			s.readGroups += entries[i].Size()
-		default:
-			others[group] = append(others[group], &entries[i])
-		}
+// keys returns the fingerprints of the node. There is at least one.
+func (s *Saver) keys() []string {
+	if keys := s.cfg.Fingerprints(); len(keys) > 0 {
+		return keys
 	}
-	s.mesh.Submit(protocol.MergeShared{Entries: entries})
-	for group, list := range others {
-		path := s.groupPath(group)
-		if err := atomicfile.Replace(path, func(w io.Writer) error { return writeFile(w, head{format, s.cfg.Cluster, at}, list) }); err != nil {
-			return fmt.Errorf("it has entries of the group %s, which is not in state.groups, and they cannot be saved separately: %w", group, err)
-		}
-		s.log.Warn("saved entries belong to a group that is not in state.groups; the sidecar reads them if you add the group again within three days", "group", group, "path", path)
-	}
-	if max(s.readCommon, s.readGroups) > s.cfg.Bytes {
-		return errors.New("only some of its entries fit into the memory; raise the memory limit of the sidecar")
-	}
-	return nil
+	return []string{noKey}
 }
 
-func isOfUser(e protocol.SharedEntry) bool { return !protocol.IsOwnKey(e.Key) }
+func (s *Saver) head(saved time.Time) head {
+	return head{Format: format, Cluster: s.cfg.Cluster, Saved: saved, Node: s.cfg.Node, Key: s.keys()[0]}
+}
 
 // removeParts removes the incomplete files of processes that were killed. Another sidecar can use the same folder, and write one now.
 func (s *Saver) removeParts() {
-	parts, _ := filepath.Glob(s.path() + "[.@]*.tmp") // the pattern is valid
+	parts, _ := filepath.Glob(s.pathOf("") + "[.@]*.tmp") // the pattern is valid
 	for _, part := range parts {
 		if info, err := os.Stat(part); err == nil && time.Since(info.ModTime()) > time.Hour {
 			_ = os.Remove(part) // if this fails, so does the next write, which reports it
@@ -183,44 +137,83 @@ func (s *Saver) SaveSoon() {
 	idle.Wake(s.urgent) // a save that has not begun yet has this change too
 }
 
-// Save saves the entries if they have changed. The event loop of the overlay must run, or ctx must end.
-func (s *Saver) Save(ctx context.Context) {
+// Save saves what has changed. The event loop of the overlay must run, or ctx must end.
+func (s *Saver) Save(ctx context.Context) { s.save(ctx, false) }
+
+// SaveLast is Save for a node that stops. It writes each file whole, so that 0.16.0 finds all entries after a rollback.
+func (s *Saver) SaveLast(ctx context.Context) { s.save(ctx, true) }
+
+func (s *Saver) save(ctx context.Context, isLast bool) {
 	if s.cfg.Folder == "" {
 		return
 	}
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	now := time.Now().Round(0) // without the monotonic clock, so that a corrected clock renews the date in the file
+	s.saving <- struct{}{}
+	defer func() { <-s.saving }()
+	all, ok := s.copyEntries(ctx)
+	h := s.head(time.Now().Round(0)) // without the monotonic clock, so that a corrected clock renews the date in the file
+	isOutdated := func(j *journal) bool { return !j.isCurrent(h) }
+	if !ok || (!isLast && all.Digest == s.digest && !slices.ContainsFunc(s.journals, isOutdated)) {
+		return
+	}
+	defer disk.Watch(s.pathOf(""))()
+	if err := os.MkdirAll(s.cfg.Folder, 0o700); err != nil {
+		s.report(err)
+		return
+	}
+	defer atomicfile.LockDir(s.cfg.Folder)()
+
+	// A sidecar that shares the folder can have saved entries that this one has never received.
+	changed := slices.DeleteFunc(slices.Clone(s.journals), func(j *journal) bool { return !j.hasChanged() })
+	if len(changed) > 0 {
+		if err := s.load(changed, false); err != nil {
+			s.report(err)
+			return
+		}
+		if all, ok = s.copyEntries(ctx); !ok {
+			return
+		}
+	}
+	s.report(s.write(h, all, isLast))
+}
+
+// copyEntries returns the entries that the overlay has after all earlier inputs, or false if ctx has ended.
+func (s *Saver) copyEntries(ctx context.Context) (all protocol.SharedCopied, ok bool) {
+	if ctx.Err() != nil { // the response to an earlier request may be waiting
+		return all, false
+	}
 	s.mesh.Submit(protocol.CopyShared{})
-	var all protocol.SharedCopied
 	select {
 	case all = <-s.copied:
+		return all, true
 	case <-ctx.Done():
-		return
+		return all, false
 	}
-	if all.Digest == s.digest && now.Sub(s.savedAt).Abs() < renewEvery {
-		return
+}
+
+func (s *Saver) write(h head, all protocol.SharedCopied, isLast bool) error {
+	byGroup := map[string][]*protocol.SharedEntry{}
+	for _, e := range all.Entries {
+		group := protocol.GroupOfKey(e.Key)
+		byGroup[group] = append(byGroup[group], e)
 	}
-	defer disk.Watch(s.path())()
-	err := os.MkdirAll(s.cfg.Folder, 0o700)
-	if err == nil {
-		err = atomicfile.Replace(s.path(), func(w io.Writer) error { return writeFile(w, head{format, s.cfg.Cluster, now}, all.Entries) })
-	}
-	if err == nil {
-		s.digest, s.savedAt = all.Digest, now
-		for _, path := range s.merged {
-			_ = os.Remove(path) // to read it once more has no effect
+	for _, j := range s.journals {
+		if err := j.save(h, byGroup[j.group], isLast); err != nil {
+			return err
 		}
-		s.merged = nil
 	}
-	s.report(err)
+	s.digest = all.Digest
+	for _, file := range s.merged {
+		file.remove()
+	}
+	s.merged = nil
+	return nil
 }
 
 // Handle processes the response of the overlay to Save. It does not block.
 func (s *Saver) Handle(out protocol.SharedCopied) {
 	select {
 	case s.copied <- out:
-	default: // Save has ended early, and the next one takes the older copy
+	default: // Save has ended early
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -20,7 +21,8 @@ import (
 // mesh is an overlay with only one node.
 type mesh struct {
 	*overlaytest.SharedStore
-	saver *Saver
+	saver  *Saver
+	groups []string
 }
 
 func (m *mesh) Submit(in protocol.Input) {
@@ -29,17 +31,58 @@ func (m *mesh) Submit(in protocol.Input) {
 		m.saver.Handle(protocol.SharedCopied{Entries: m.All(), Digest: m.Digest()})
 	case protocol.MergeShared:
 		for i := range in.Entries {
-			m.Merge(time.Now(), &in.Entries[i])
+			if group := protocol.GroupOfKey(in.Entries[i].Key); group == "" || slices.Contains(m.groups, group) {
+				m.Merge(time.Now(), &in.Entries[i])
+			}
 		}
 	}
 }
 
 // start starts a node that uses a folder.
-func start(folder, cluster string, id byte) *mesh {
-	m := &mesh{SharedStore: overlaytest.NewSharedStore(overlaytest.SharedDefaults(), peer.ID{id})}
-	m.saver = NewSaver(SaverConfig{Folder: folder, Cluster: cluster, Bytes: overlaytest.SharedDefaults().Bytes, ReadFor: overlaytest.SharedDefaults().RememberFor}, m, slog.New(slog.DiscardHandler))
+func start(folder, cluster string, id byte, changes ...func(*SaverConfig)) *mesh {
+	limits := overlaytest.SharedDefaults()
+	cfg := SaverConfig{Folder: folder, Cluster: cluster, Bytes: limits.Bytes, ReadFor: limits.RememberFor}
+	as("a", "key")(&cfg)
+	for _, change := range changes {
+		change(&cfg)
+	}
+	m := &mesh{SharedStore: overlaytest.NewSharedStore(limits, peer.ID{id}), groups: cfg.Groups}
+	m.saver = NewSaver(cfg, m, slog.New(slog.DiscardHandler))
 	return m
 }
+
+// as gives a node a name and fingerprints.
+func as(name string, keys ...string) func(*SaverConfig) {
+	return func(cfg *SaverConfig) {
+		cfg.Node = name
+		cfg.Fingerprints = func() []string { return keys }
+	}
+}
+
+func inGroups(groups ...string) func(*SaverConfig) {
+	return func(cfg *SaverConfig) { cfg.Groups = groups }
+}
+
+// keys returns the keys that have a value or a sum, sorted and with spaces between them.
+func (m *mesh) keys() string {
+	var keys []string
+	for _, e := range m.All() {
+		if policyOf(e) != "" {
+			keys = append(keys, e.Key)
+		}
+	}
+	slices.Sort(keys)
+	return strings.Join(keys, " ")
+}
+
+func (m *mesh) wantKeys(t *testing.T, want string) {
+	t.Helper()
+	if got := m.keys(); got != want {
+		t.Errorf("the node has the keys %q, want %q; unused files: %v", got, want, m.saver.Unused())
+	}
+}
+
+func (m *mesh) path() string { return m.saver.pathOf("") }
 
 func (m *mesh) put(key, value string) {
 	m.Write(time.Now(), &protocol.WriteShared{Key: key, Value: value})
@@ -83,7 +126,7 @@ func TestAFileThatIsNotReadStaysUnderAnotherName(t *testing.T) {
 		why    string
 	}{
 		"old":                 {func(string) {}, 73 * time.Hour, "entries could return that were deleted since"},
-		"from the future":     {func(string) {}, -2 * time.Hour, "in the future"},
+		"from the future":     {func(path string) { saveAs0160(path, 2*time.Hour, "flags/dark") }, 0, "in the future"},
 		"of another cluster":  {func(path string) { _ = os.Remove(path); save(path, "other") }, 0, "it belongs to the cluster other"},
 		"with a changed byte": {func(path string) { changeShared(path, func(b []byte) []byte { b[len(b)/2]++; return b }) }, 0, "damaged"},
 		"too short":           {func(path string) { changeShared(path, func(b []byte) []byte { return b[:len(b)-9] }) }, 0, "damaged"},
@@ -93,21 +136,10 @@ func TestAFileThatIsNotReadStaysUnderAnotherName(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				folder := t.TempDir()
 				path := filepath.Join(folder, fileName)
-				if test.wait < 0 {
-					time.Sleep(-test.wait)
-				}
 				save(path, "shop")
 				test.change(path)
-				if test.wait > 0 {
-					time.Sleep(test.wait)
-				}
-				m := &mesh{SharedStore: overlaytest.NewSharedStore(overlaytest.SharedDefaults(), peer.ID{9})}
-				m.saver = &Saver{cfg: SaverConfig{Folder: folder, Cluster: "shop", ReadFor: 72 * time.Hour}, mesh: m, log: slog.New(slog.DiscardHandler)}
-				now := time.Now()
-				if test.wait < 0 {
-					now = now.Add(test.wait)
-				}
-				m.saver.read(m.saver.path(), now)
+				time.Sleep(test.wait)
+				m := start(folder, "shop", 9)
 				st := m.saver.Unused()[0]
 				if m.Len() > 0 || st.Path != path+".unused" || !strings.Contains(st.Why, test.why) {
 					t.Errorf("%d entries, %+v", m.Len(), st)
@@ -120,23 +152,15 @@ func TestAFileThatIsNotReadStaysUnderAnotherName(t *testing.T) {
 	}
 }
 
-// The cluster has another name by mistake for two starts.
-func TestAnUnusedFileIsNeverReplaced(t *testing.T) {
-	folder := t.TempDir()
-	save(filepath.Join(folder, fileName), "shop")
-	typo := start(folder, "shpo", 2)
-	typo.saver.Save(t.Context())
-	start(folder, "shop", 3) // the file of the wrong cluster is empty
-	typo = start(folder, "shpo", 4)
-	typo.put("flags/dark", "off")
-	typo.saver.Save(t.Context())
-	last := start(folder, "shop", 5)
-	if got := last.saver.unused[1].Path; got != filepath.Join(folder, "entries.unused-2") {
-		t.Errorf("the second unused file is %q", got)
+// saveAs0160 writes a file without a fingerprint, which is dated some time from now.
+func saveAs0160(path string, after time.Duration, keys ...string) {
+	m := start("", "shop", 1)
+	for _, key := range keys {
+		m.put(key, "on")
 	}
-	if saved, err := ReadFile(filepath.Join(folder, "entries.unused")); err != nil || saved.Cluster != "shop" || len(saved.Entries) != 1 {
-		t.Errorf("the first unused file has %+v, %v", saved, err)
-	}
+	var b bytes.Buffer
+	_ = writeBlock(&b, head{Format: format, Cluster: "shop", Saved: time.Now().Add(after)}, m.All())
+	_ = os.WriteFile(path, b.Bytes(), 0o600)
 }
 
 func save(path, cluster string) {
@@ -176,14 +200,14 @@ func TestAnUnchangedFileIsWrittenOncePerHour(t *testing.T) {
 		m := start(t.TempDir(), "shop", 1)
 		m.put("a/b", "1")
 		m.saver.Save(t.Context())
-		first, err := ReadFile(m.saver.path())
+		first, err := ReadFile(m.path())
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, test := range []struct{ wait, want time.Duration }{{time.Minute, 0}, {time.Hour, time.Hour + time.Minute}} {
 			time.Sleep(test.wait)
 			m.saver.Save(t.Context())
-			if now, err := ReadFile(m.saver.path()); err != nil || now.At.Sub(first.At) != test.want || !reflect.DeepEqual(now.Entries, first.Entries) {
+			if now, err := ReadFile(m.path()); err != nil || now.At.Sub(first.At) != test.want || !reflect.DeepEqual(now.Entries, first.Entries) {
 				t.Errorf("%v later, the file is from %v, %v", test.wait, now.At.Sub(first.At), err)
 			}
 		}
@@ -194,7 +218,7 @@ func FuzzAnyFileIsReadOrRejected(f *testing.F) {
 	var b bytes.Buffer
 	m := start("", "shop", 1)
 	m.put("a/b", "1")
-	if err := writeFile(&b, head{Format: format, Cluster: "shop"}, m.All()); err != nil {
+	if err := writeBlock(&b, head{Format: format, Cluster: "shop"}, m.All()); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(b.Bytes())
@@ -204,13 +228,11 @@ func FuzzAnyFileIsReadOrRejected(f *testing.F) {
 func TestAFileThatDoesNotFitIntoTheMemoryIsKept(t *testing.T) {
 	for _, key := range []string{"flags/large", "carts@shop/large"} {
 		folder := t.TempDir()
-		before := start(folder, "c", 1)
+		before := start(folder, "c", 1, inGroups("shop"))
 		before.put(key, strings.Repeat("x", 10_000))
 		before.saver.Save(t.Context())
 
-		small := overlaytest.SharedConfig{RememberFor: time.Hour, Bytes: 1000}
-		m := &mesh{SharedStore: overlaytest.NewSharedStore(small, peer.ID{2})}
-		m.saver = NewSaver(SaverConfig{Folder: folder, Cluster: "c", Groups: []string{"shop"}, Bytes: small.MergedBytes(), ReadFor: time.Hour}, m, slog.New(slog.DiscardHandler))
+		m := start(folder, "c", 2, inGroups("shop"), func(cfg *SaverConfig) { cfg.Bytes = 1000 })
 		m.saver.Save(t.Context())
 		if kept, err := ReadFile(m.saver.unused[0].Path); err != nil || len(kept.Entries) != 1 {
 			t.Errorf("%s is lost: %v", key, err)
@@ -224,13 +246,13 @@ func TestTheFileGetsANewDateAfterTheClockWasCorrected(t *testing.T) {
 		m := start(t.TempDir(), "c", 1)
 		m.put("k", "v")
 		m.saver.Save(t.Context())
-		if at := m.saver.savedAt; at.String() != at.Round(0).String() {
+		if at := m.saver.journals[0].Saved; at.String() != at.Round(0).String() {
 			t.Errorf("the date %v is compared by the monotonic clock", at)
 		}
-		wrong := m.saver.savedAt.Add(wrongBy)
-		m.saver.savedAt = wrong
+		wrong := m.saver.journals[0].Saved.Add(wrongBy)
+		m.saver.journals[0].Saved = wrong
 		m.saver.Save(t.Context())
-		if m.saver.savedAt.Equal(wrong) {
+		if m.saver.journals[0].Saved.Equal(wrong) {
 			t.Errorf("a date that was wrong by %v was kept", wrongBy)
 		}
 	}

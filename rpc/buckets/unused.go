@@ -8,58 +8,115 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/internal/base/disk"
 )
 
 const (
-	// unusedName begins the names of the files that were set aside. They stay until an operator deletes them.
+	// unusedName begins the names of the files that were set aside. They stay until a sidecar can use them, or an
+	// operator deletes them.
 	unusedName = fileName + ".unused"
-	// unusedMax limits the files of earlier starts that are reported.
-	unusedMax = 100
+	// UnusedMax limits these files in a folder. A sidecar that would have to set aside another one saves nothing.
+	UnusedMax = 100
 )
 
 // An UnusedFile has saved entries that a sidecar could not use.
 type UnusedFile struct{ Path, Why string }
 
-// findUnused notes the files that earlier processes have set aside.
-func (s *Saver) findUnused() {
-	files, _ := os.ReadDir(s.cfg.Folder) // if this fails, so does the next write, which reports it
-	for _, f := range files {
-		if strings.HasPrefix(f.Name(), unusedName) && len(s.unused) < unusedMax {
-			s.unused = append(s.unused, UnusedFile{filepath.Join(s.cfg.Folder, f.Name()), "an earlier start set it aside"})
-		}
+// A readFile is a file that was set aside, at the moment when a node read it.
+type readFile struct {
+	path string
+	info fs.FileInfo
+}
+
+func readFileAt(path string) readFile {
+	info, _ := disk.Stat(path) // reading reports the error
+	return readFile{path, info}
+}
+
+func (f readFile) isSame(other readFile) bool {
+	return f.path == other.path && disk.IsUnchanged(f.info, other.info)
+}
+
+// remove deletes the file, unless another sidecar has done that, and has used its name again.
+func (f readFile) remove() {
+	if f.isSame(readFileAt(f.path)) {
+		_ = os.Remove(f.path) // to read it once more has no effect
 	}
 }
 
-// setAside renames a file so that the next save does not replace it, and returns its path.
-func (s *Saver) setAside(path string, why error) string {
-	if aside := s.unusedPath(); os.Rename(path, aside) == nil {
-		path = aside
+// findUnused returns the paths of the files that were set aside, the newest first.
+func (s *Saver) findUnused() (paths []string) {
+	files, _ := os.ReadDir(s.cfg.Folder) // if this fails, so does the next write, which reports it
+	changed := map[string]time.Time{}
+	for _, f := range files {
+		info, err := f.Info()
+		if err == nil && strings.HasPrefix(f.Name(), unusedName) && !strings.HasSuffix(f.Name(), ".tmp") {
+			path := filepath.Join(s.cfg.Folder, f.Name())
+			paths = append(paths, path)
+			changed[path] = info.ModTime()
+		}
 	}
-	s.unused = append(s.unused, UnusedFile{path, why.Error()})
-	return path
+	slices.SortStableFunc(paths, func(a, b string) int { return changed[b].Compare(changed[a]) })
+	return paths[:min(len(paths), UnusedMax)]
+}
+
+// setAside renames a file so that the next save does not replace it.
+func (s *Saver) setAside(path string, why error) error {
+	aside, err := s.unusedPath()
+	if err == nil {
+		err = os.Rename(path, aside)
+	}
+	if err != nil {
+		return fmt.Errorf("%s was not read (%w), and cannot be set aside: %w", path, why, err)
+	}
+	s.noteUnused(UnusedFile{Path: aside, Why: why.Error()})
+	return nil
 }
 
 // unusedPath returns a path that does not exist.
-func (s *Saver) unusedPath() string {
+func (s *Saver) unusedPath() (string, error) {
 	first := filepath.Join(s.cfg.Folder, unusedName)
 	path := first
-	for i := 2; ; i++ {
+	for i := 2; i <= UnusedMax+1; i++ {
 		if _, err := os.Lstat(path); err != nil {
-			return path
+			return path, nil
 		}
 		path = fmt.Sprintf("%s-%d", first, i)
 	}
+	return "", fmt.Errorf("the folder has %d files whose names begin with %s; delete some", UnusedMax, unusedName)
+}
+
+// noteUnused reports a file, and logs it if it is new.
+func (s *Saver) noteUnused(file UnusedFile) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at := slices.IndexFunc(s.unused, func(f UnusedFile) bool { return f.Path == file.Path }); at >= 0 {
+		s.unused[at] = file
+		return
+	}
+	s.unused = append(s.unused, file)
+	s.log.Warn("did not read the saved settings and counters; if they are missing, run starling state restore",
+		"path", file.Path, "why", file.Why)
+}
+
+func (s *Saver) forgetUnused(path string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unused = slices.DeleteFunc(s.unused, func(f UnusedFile) bool { return f.Path == path })
 }
 
 // Unused returns the unused files that have not been deleted. It waits only briefly for a slow disk.
 func (s *Saver) Unused() []UnusedFile {
-	if len(s.unused) == 0 {
+	s.mu.Lock()
+	unused := slices.Clone(s.unused)
+	s.mu.Unlock()
+	if len(unused) == 0 {
 		return nil
 	}
 	return s.undeleted.Get(0, func([]UnusedFile) []UnusedFile {
-		return slices.DeleteFunc(slices.Clone(s.unused), func(f UnusedFile) bool {
+		return slices.DeleteFunc(unused, func(f UnusedFile) bool {
 			_, err := disk.Stat(f.Path)
 			return errors.Is(err, fs.ErrNotExist)
 		})

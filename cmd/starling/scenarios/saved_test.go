@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/overlay/keys"
 )
 
 // wantNoFinding fails the test if `starling check` prints a text.
@@ -37,5 +39,22 @@ func TestCheckNotesEntriesThatNoNodeSaves(t *testing.T) {
 		w.must(pod, "state delete carts@shop ada")
 		saving.Stop()
 		w.awaitFinding(pod, 2*time.Minute, "no node saves the settings and counters")
+	})
+}
+
+func TestACopiedFolderDoesNotChangeAnotherEnvironment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		folder, identity := t.TempDir(), "name: laptop\nsecurity: {key: "+keys.New().Reveal()+"}"
+		w := startAll(t, nodetest.Options{Nodes: 1, NoApps: true, ConfigOf: func(*nodetest.Node) string {
+			return fmt.Sprintf("state: {folder: %q}\n%s", folder, identity)
+		}})
+		n := w.Node(1)
+		w.must(n, "state put flags maintenance on")
+		n.Stop()
+
+		identity = ""
+		n.Start()
+		w.awaitFinding(n, spread, "the node laptop saved it with another key", "starling state restore "+folder)
+		w.awaitOutput(n, spread, "state get flags maintenance", 1, "has no key")
 	})
 }

@@ -64,11 +64,6 @@ func TestOnlyTheNodesOfAStateGroupHaveItsBuckets(t *testing.T) {
 		// A node that joins the group copies them.
 		restart(3, "shop")
 		await(3, "get carts@shop ada", 0, "milk")
-
-		w.Node(1).Stop()
-		if _, err := os.Stat(kept); err == nil {
-			t.Errorf("%s still exists after the node has saved all entries", kept)
-		}
 	})
 }
 
