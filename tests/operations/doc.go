@@ -4,6 +4,9 @@
 // discovery source, while one node makes calls. They record which application ran each call, which applications served
 // users, and what the source listed. Then they compare that with the results.
 //
+// Package explore judges overlapping events. Here they come one after another, so the rules can demand more: no
+// needless wait, failure or recovery.
+//
 // Further tests run services with the recipes of the manual on models of the platforms that list their tasks in DNS.
 // They check the join and the majority, too.
 //

@@ -43,6 +43,9 @@ func TestOutcomesAreTrueInEachOperation(t *testing.T) {
 				for _, o := range operations {
 					w.operate(o)
 				}
+				if w.source.isComplete() {
+					w.operate(operation{"a long outage of the sidecar", (*world).loseSidecarForLong})
+				}
 			})
 		})
 	}
@@ -196,6 +199,19 @@ func (w *world) crashSidecar(i *instance) {
 	w.kill(i)
 	w.set(i, func(f *facts) { f.callable = false })
 	w.stayBroken(i, probeLag, longest)
+	w.startSidecar(i)
+	w.admit(i)
+}
+
+// loseSidecarForLong lasts until the member list has dropped the instance. Few random outages do.
+func (w *world) loseSidecarForLong(i *instance) {
+	w.kill(i)
+	w.set(i, func(f *facts) { f.callable = false })
+	w.Sleep(longest)
+	if w.onKubernetes() {
+		w.set(i, func(f *facts) { f.ready, f.serves = false, false })
+		w.Sleep(30 * time.Second)
+	}
 	w.startSidecar(i)
 	w.admit(i)
 }
