@@ -5,6 +5,7 @@ import inspect
 import json
 import sys
 from collections.abc import Callable
+from typing import TypeVar
 
 offers: dict[str, str] = {}
 demands: dict[str, list[str]] = {}
@@ -50,6 +51,6 @@ for module in map(importlib.import_module, sys.argv[1:]):
             add_class(path, found)
         elif inspect.isfunction(found):
             add_function(path, found)
-        else:
+        elif not isinstance(found, TypeVar):  # it only names a parameter of an annotation
             offers[path] = "value"
 print(json.dumps({"offers": offers, "demands": demands}))
