@@ -17,5 +17,5 @@ tokens:
   - last words?
   - hearsay
   - testimony
-  - strangers?
+  - '(?<!// )strangers?' # the first word of a Go comment is a name
   - visitors?
