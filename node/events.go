@@ -18,6 +18,10 @@ func (n *Node) Handle(out protocol.Output) {
 		n.saver.Handle(copied)
 		return
 	}
+	if resumed, ok := out.(protocol.Resumed); ok {
+		n.saver.HandleResumed(resumed)
+		return
+	}
 	if written, ok := out.(protocol.StateWritten); ok && n.recoverer.written(written) {
 		return
 	}

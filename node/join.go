@@ -40,9 +40,17 @@ func (n *Node) followJoin(ctx context.Context) error {
 			logged = phase
 			n.logPhase(s)
 		}
-		if !s.Has(life.Entries) {
-			n.mesh.Submit(protocol.Searched{Done: verdict.Done, Open: open})
-		} else if verdict.Absent == "" {
+		searched := protocol.Searched{Done: verdict.Done, Open: open}
+		isFileWaiting, hadPeers := n.saver.Waits()
+		if isFileWaiting && verdict.Done && n.isOnlySeed(found, former) {
+			// A seed that returns after a month names nobody either. If its cluster is running, that needs some seconds
+			// to find it, and then knows that the file is stale.
+			searched.NamesNobody = !hadPeers || up >= life.ResetAfter
+			searched.Done = searched.NamesNobody
+		}
+		if !s.Has(life.Entries) || searched.NamesNobody {
+			n.mesh.Submit(searched)
+		} else if verdict.Absent == "" && !isFileWaiting {
 			return nil
 		}
 		select {

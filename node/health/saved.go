@@ -59,11 +59,15 @@ func (s Saved) volatile() []Finding {
 // unused returns a note for each state file that a sidecar has not read.
 func (f Facts) unused() (notes []Finding) {
 	for _, file := range f.Unused {
+		fix := "if all nodes were stopped and settings are missing now, run `starling state restore " + file.Path +
+			"` on one node; delete the file when you no longer need it"
+		if file.IsWaiting {
+			fix = "start another node; if the others are gone, remove them from discovery"
+		}
 		notes = append(notes, Finding{
 			Name: CheckSaved, OK: true, What: "saved settings and counters were read",
 			Saw: file.Path + " was not read: " + file.Why,
-			Fix: "if all nodes were stopped and settings are missing now, run `starling state restore " + file.Path +
-				"` on one node; delete the file when you no longer need it",
+			Fix: fix,
 		})
 	}
 	return notes

@@ -205,7 +205,7 @@ func (m *Mesh) step(in protocol.Input, up Upper) {
 		up.Handle(protocol.SharedChanged{Entries: m.shared.Changes()})
 		up.Handle(protocol.StateWritten{Ref: in.Ref, Err: refused, Invalid: shared.IsInvalid(refused)})
 	case protocol.Contacts, protocol.Forget, protocol.Believe, protocol.Searched, protocol.Probe, protocol.CopyShared,
-		protocol.MergeShared, protocol.DialFailed, protocol.Leave, protocol.LinkDown,
+		protocol.MergeShared, protocol.Resume, protocol.DialFailed, protocol.Leave, protocol.LinkDown,
 		protocol.LinkBusy, protocol.LinkUp, protocol.Received, protocol.Wake:
 		panic("rpctest: package rpc does not use this input")
 	}

@@ -4,6 +4,8 @@ package protocol
 type Searched struct {
 	// Done is set if no other node runs at the addresses of discovery, except members.
 	Done bool
+	// NamesNobody is set if discovery names no other node, so that none can know better about an old file.
+	NamesNobody bool
 	// Open has contacts for which that is unknown. The core connects to them if it waits only for this, or has its entries.
 	Open []Contact
 	// Recalled has former members of a restarted seed. They are probed at once and in parallel, so there must be few.

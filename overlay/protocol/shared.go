@@ -187,6 +187,8 @@ type CopyShared struct{}
 type SharedCopied struct {
 	Entries []*SharedEntry
 	Digest  uint64 // equal entries have the same
+	Origin  Origin
+	HasMet  bool // this process has had a peer
 }
 
 // MergeShared adds shared entries that were copied earlier, as if another node had sent them.

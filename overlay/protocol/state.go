@@ -109,6 +109,7 @@ type StateDigest struct {
 	Digest  uint64
 	Changed bool   // the sender has just received changes from another peer, which the receiver may lack
 	Group   string // the state group; empty: the entries that all nodes have
+	Origin  Origin // zero in a group
 }
 
 // StatePull asks for everything that the sender lacks. The receiver replies with StateReplicas.
@@ -117,6 +118,7 @@ type StatePull struct {
 	Hashes   []uint64 // of the shared entries, one for each bucket; empty if there are none
 	After    string   // StateReplicas.Next of the previous response
 	Group    string   // the state group; empty: the entries that all nodes have
+	Origin   Origin   // zero in a group
 }
 
 // StateVersion is the version of a replica. A node without a replica has version 0.
@@ -133,6 +135,7 @@ type StateReplicas struct {
 	Next     string // the key after which the shared entries continue in the next response; empty: there are no more
 	Group    string // the state group; empty: the entries that all nodes have
 	Syncing  bool   // the sender is new, and may lack entries itself
+	Origin   Origin // zero in a group
 }
 
 // StateReplica makes an older replica current.

@@ -61,6 +61,8 @@ func TestSamplesSetEveryField(t *testing.T) {
 		"StateUpdate.Lanes": true, "StateUpdate.WantsLane": true, "StateDigest.Group": true, "StatePull.Group": true, "StateReplicas.Group": true, "StateReplicas.Syncing": true,
 		"Gossip.Direct": true, "Ping.YourClock": true,
 		"Request.Count": true, "CastBody.Count": true, "Range.Size": true, "Graft.Origin": true, "Prune.Origin": true, "Entry.Provisional": true, "Entry.Recalls": true,
+		"StateDigest.Origin": true, "StatePull.Origin": true, "StateReplicas.Origin": true,
+		"Origin.Began": true, "Origin.Newest": true,
 		"Entry.Addresses": true, "Call.ExcludedNames": true,
 		"Opinion.Proof": true, "Tombstone.Proof": true, // added later, with a golden frame for each
 	}

@@ -251,5 +251,9 @@ func goldens() []struct {
 		excluding.ExcludedNames = names
 		add("call", Append(nil, excluding))
 	}
+	origin := protocol.Origin{Began: 1700000000000, Newest: 1690000000000}
+	add("state_digest", Append(nil, protocol.StateDigest{Origin: origin}))
+	add("state_pull", Append(nil, protocol.StatePull{Origin: origin}))
+	add("state_replicas", Append(nil, protocol.StateReplicas{Origin: origin}))
 	return all
 }

@@ -27,6 +27,7 @@ func (c *codec) stateDigest(m *protocol.StateDigest) {
 	c.fixed8(1, &m.Digest)
 	c.flag(2, &m.Changed)
 	c.text(3, &m.Group, protocol.MaxName)
+	c.origin(4, &m.Origin)
 }
 
 func (c *codec) statePull(m *protocol.StatePull) {
@@ -39,6 +40,7 @@ func (c *codec) statePull(m *protocol.StatePull) {
 	c.hashes(2, &m.Hashes)
 	c.text(3, &m.After, protocol.MaxName)
 	c.text(4, &m.Group, protocol.MaxName)
+	c.origin(5, &m.Origin)
 }
 
 func (c *codec) stateReplicas(m *protocol.StateReplicas) {
@@ -61,6 +63,16 @@ func (c *codec) stateReplicas(m *protocol.StateReplicas) {
 	c.text(4, &m.Next, protocol.MaxName)
 	c.text(5, &m.Group, protocol.MaxName)
 	c.flag(6, &m.Syncing)
+	c.origin(7, &m.Origin)
+}
+
+func (c *codec) origin(field uint8, o *protocol.Origin) {
+	if c.optional(field, *o != protocol.Origin{}) {
+		s := c.begin(field, 0)
+		number(c, 1, &o.Began)
+		number(c, 2, &o.Newest)
+		c.end(s)
+	}
 }
 
 func (c *codec) groupUpdate(m *protocol.GroupUpdate) {

@@ -67,7 +67,8 @@
 // # Old files
 //
 // A file is like a node that was suspended since the file was written. Its entries can be merged as long as the other
-// nodes remember what was deleted meanwhile, see overlay/internal/state/shared.
+// nodes remember what was deleted meanwhile, see overlay/internal/state/shared. A file that is older than that is set
+// aside, and offered to the overlay, which merges it if the whole cluster was stopped; see overlay/internal/state.
 //
 // # Errors of the files
 //

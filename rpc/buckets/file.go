@@ -39,6 +39,10 @@ type head struct {
 	Saved   time.Time `json:"saved"`
 	Node    string    `json:"node,omitempty"` // its name
 	Key     string    `json:"key,omitempty"`  // a fingerprint, or noKey; empty in a file of 0.16.0
+
+	Began    uint64 `json:"began,omitempty"`     // see protocol.Origin
+	Newest   uint64 `json:"newest,omitempty"`    // see protocol.Origin
+	HadPeers bool   `json:"had_peers,omitempty"` // this process or an earlier one
 }
 
 // content is what the complete blocks of a file have.

@@ -25,15 +25,21 @@ const (
 type loading struct {
 	*Saver
 	now     time.Time
+	isStart bool
 	entries [][]protocol.SharedEntry // to merge, by file
 
 	commonBytes, groupBytes int // of the files that were read, see SaverConfig.Bytes
+
+	resume    protocol.Resume
+	offered   []oldFile // those in resume
+	knewPeers bool      // see head.HadPeers
 }
 
 // load reads the files of some journals, and passes what is new in them to the overlay. It returns an error if one of
 // them must not be replaced, because it has entries that are nowhere else.
 func (s *Saver) load(journals []*journal, isStart bool) (err error) {
-	l := &loading{Saver: s, now: time.Now()}
+	l := &loading{Saver: s, now: time.Now(), isStart: isStart}
+	l.resume.Origin.Began = protocol.Milliseconds(l.now)
 	unused := s.findUnused() // before this node adds to them
 	isDisplaced := false     // another sidecar may have set the file of this one aside
 	for _, j := range journals {
@@ -44,6 +50,11 @@ func (s *Saver) load(journals []*journal, isStart bool) (err error) {
 		for _, path := range unused {
 			l.retry(path)
 		}
+	}
+	if isStart { // no other goroutine has the Saver yet
+		s.waiting = l.offered
+		s.hadPeers = l.knewPeers
+		s.mesh.Submit(l.resume)
 	}
 	for _, entries := range l.entries {
 		s.mesh.Submit(protocol.MergeShared{Entries: entries})
@@ -60,7 +71,7 @@ func (l *loading) open(j *journal) error {
 	}
 	isReadable := why == nil
 	if isReadable {
-		why = l.judge(&c)
+		why = l.study(&c)
 	}
 	if why == nil {
 		why = l.take(j.path, &c, j.has)
@@ -75,13 +86,27 @@ func (l *loading) open(j *journal) error {
 	if errors.Is(why, fs.ErrNotExist) || (isReadable && !c.hasAny(isOfUser)) {
 		return nil // it has nothing that an operator could restore
 	}
-	return l.setAside(j.path, why)
+	aside, err := l.setAside(j.path, why)
+	if err == nil {
+		l.keep(aside, &c, why)
+	}
+	return err
+}
+
+// keep reports a file that was set aside, unless the overlay may still accept it.
+func (l *loading) keep(path string, c *content, why error) {
+	if old, isOld := errors.AsType[tooOldError](why); isOld {
+		why = l.offer(path, c, old)
+	}
+	if why != nil {
+		l.noteUnused(path, why)
+	}
 }
 
 // retry reads a file that was set aside, if it fits now.
 func (l *loading) retry(path string) {
 	file := readFileAt(path)
-	if slices.ContainsFunc(l.merged, file.isSame) {
+	if slices.ContainsFunc(l.merged, file.isSame) || l.isWaiting(path) {
 		return
 	}
 	c, why := readContent(path)
@@ -92,17 +117,26 @@ func (l *loading) retry(path string) {
 	case c.hasAny(l.isOfOtherGroup):
 		why = errors.New("it belongs to a group that is not in state.groups")
 	default:
-		why = l.judge(&c)
+		why = l.study(&c)
 	}
 	if why == nil {
 		why = l.take(path, &c, func(string, *protocol.SharedEntry) bool { return false })
 	}
 	if why != nil {
-		l.noteUnused(UnusedFile{Path: path, Why: why.Error()})
+		l.keep(path, &c, why)
 		return
 	}
 	l.merged = append(l.merged, file)
 	l.forgetUnused(path)
+}
+
+// study is judge for a file with this node's own past.
+func (l *loading) study(c *content) error {
+	why := l.judge(c)
+	if _, isOld := errors.AsType[tooOldError](why); isOld || why == nil {
+		l.learn(c, isOld)
+	}
+	return why
 }
 
 // judge returns why a file must not be merged.
@@ -117,15 +151,10 @@ func (l *loading) judge(c *content) error {
 		const text = "it was saved on %s, which is in the future; the clock of this machine was wrong, or is wrong now"
 		return fmt.Errorf(text, date)
 	case age > l.cfg.ReadFor:
-		return tooOld(c.Saved, l.cfg.ReadFor)
+		return tooOldError{c.Saved, l.cfg.ReadFor}
 	default:
 		return nil
 	}
-}
-
-func tooOld(saved time.Time, readFor time.Duration) error {
-	const text = "it was saved on %s, and after %v entries could return that were deleted since"
-	return fmt.Errorf(text, saved.Format(time.RFC3339), readFor)
 }
 
 // isForeign reports whether a file is from another environment with the same cluster name, as when a developer's folder
@@ -210,9 +239,11 @@ func (l *loading) addTo(path string, later content) error {
 		maps.Copy(earlier.entries, later.entries)
 		later.entries = earlier.entries
 	case !errors.Is(why, fs.ErrNotExist):
-		if err := l.setAside(path, why); err != nil {
+		aside, err := l.setAside(path, why)
+		if err != nil {
 			return err
 		}
+		l.noteUnused(aside, why)
 	}
 	entries := slices.Collect(maps.Values(later.entries)) // any order: a block has none
 	return atomicfile.Replace(path, func(w io.Writer) error { return writeBlock(w, later.head, entries) })

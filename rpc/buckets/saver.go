@@ -23,7 +23,7 @@ const (
 
 // SaverMesh is the part of the overlay that the package uses.
 type SaverMesh interface {
-	// Submit gives a CopyShared or MergeShared to the event loop and returns immediately.
+	// Submit gives a Resume, CopyShared or MergeShared to the event loop and returns immediately.
 	Submit(in protocol.Input)
 }
 
@@ -61,6 +61,10 @@ type Saver struct {
 	mu     sync.Mutex // guards the rest
 	status SaverStatus
 	unused []UnusedFile
+
+	waiting  []oldFile  // for the decision of the overlay
+	accepted []readFile // by it, and not yet in merged
+	hadPeers bool       // see head.HadPeers; set by NewSaver, never changed
 }
 
 // SaverStatus has what an operator should know.
@@ -75,7 +79,8 @@ func NewSaver(cfg SaverConfig, mesh SaverMesh, log *slog.Logger) *Saver {
 		cfg: cfg, mesh: mesh, log: log, status: SaverStatus{Folder: cfg.Folder},
 		copied: make(chan protocol.SharedCopied, 1), urgent: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 	}
-	if cfg.Folder == "" {
+	if cfg.Folder == "" { // such a node must not make a cluster look as if it had always run
+		mesh.Submit(protocol.Resume{Origin: protocol.Origin{Began: protocol.Milliseconds(time.Now())}})
 		return s
 	}
 	for _, group := range slices.Concat(cfg.Groups, []string{""}) {
@@ -149,10 +154,15 @@ func (s *Saver) save(ctx context.Context, isLast bool) {
 	}
 	s.saving <- struct{}{}
 	defer func() { <-s.saving }()
+	s.merged = append(s.merged, s.takeAccepted()...) // before the copy, which then has their entries
 	all, ok := s.copyEntries(ctx)
 	h := s.head(time.Now().Round(0)) // without the monotonic clock, so that a corrected clock renews the date in the file
+	h.Began = all.Origin.Began
+	h.Newest = all.Origin.Newest
+	h.HadPeers = s.hadPeers || all.HasMet
 	isOutdated := func(j *journal) bool { return !j.isCurrent(h) }
-	if !ok || (!isLast && all.Digest == s.digest && !slices.ContainsFunc(s.journals, isOutdated)) {
+	isDue := all.Digest != s.digest || len(s.merged) > 0 || slices.ContainsFunc(s.journals, isOutdated)
+	if !ok || (!isLast && !isDue) {
 		return
 	}
 	defer disk.Watch(s.pathOf(""))()

@@ -23,12 +23,15 @@ type mesh struct {
 	*overlaytest.SharedStore
 	saver  *Saver
 	groups []string
+	resume protocol.Resume
 }
 
 func (m *mesh) Submit(in protocol.Input) {
 	switch in := in.(type) {
 	case protocol.CopyShared:
-		m.saver.Handle(protocol.SharedCopied{Entries: m.All(), Digest: m.Digest()})
+		m.saver.Handle(protocol.SharedCopied{Entries: m.All(), Digest: m.Digest(), Origin: m.resume.Origin})
+	case protocol.Resume:
+		m.resume = in
 	case protocol.MergeShared:
 		for i := range in.Entries {
 			if group := protocol.GroupOfKey(in.Entries[i].Key); group == "" || slices.Contains(m.groups, group) {
@@ -125,7 +128,8 @@ func TestAFileThatIsNotReadStaysUnderAnotherName(t *testing.T) {
 		wait   time.Duration
 		why    string
 	}{
-		"old":                 {func(string) {}, 73 * time.Hour, "entries could return that were deleted since"},
+		"old":                 {func(string) {}, 73 * time.Hour, "waits until this node reaches another one"},
+		"old, and of 0.16.0":  {func(path string) { saveAs0160(path, 0, "flags/dark") }, 73 * time.Hour, "could return"},
 		"from the future":     {func(path string) { saveAs0160(path, 2*time.Hour, "flags/dark") }, 0, "in the future"},
 		"of another cluster":  {func(path string) { _ = os.Remove(path); save(path, "other") }, 0, "it belongs to the cluster other"},
 		"with a changed byte": {func(path string) { changeShared(path, func(b []byte) []byte { b[len(b)/2]++; return b }) }, 0, "damaged"},

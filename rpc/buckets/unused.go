@@ -22,7 +22,10 @@ const (
 )
 
 // An UnusedFile has saved entries that a sidecar could not use.
-type UnusedFile struct{ Path, Why string }
+type UnusedFile struct {
+	Path, Why string
+	IsWaiting bool // it is old, and the node has not learned yet whether the cluster has run meanwhile
+}
 
 // A readFile is a file that was set aside, at the moment when a node read it.
 type readFile struct {
@@ -62,17 +65,16 @@ func (s *Saver) findUnused() (paths []string) {
 	return paths[:min(len(paths), UnusedMax)]
 }
 
-// setAside renames a file so that the next save does not replace it.
-func (s *Saver) setAside(path string, why error) error {
+// setAside renames a file so that the next save does not replace it, and returns its new path.
+func (s *Saver) setAside(path string, why error) (string, error) {
 	aside, err := s.unusedPath()
 	if err == nil {
 		err = os.Rename(path, aside)
 	}
 	if err != nil {
-		return fmt.Errorf("%s was not read (%w), and cannot be set aside: %w", path, why, err)
+		return "", fmt.Errorf("%s was not read (%w), and cannot be set aside: %w", path, why, err)
 	}
-	s.noteUnused(UnusedFile{Path: aside, Why: why.Error()})
-	return nil
+	return aside, nil
 }
 
 // unusedPath returns a path that does not exist.
@@ -89,7 +91,8 @@ func (s *Saver) unusedPath() (string, error) {
 }
 
 // noteUnused reports a file, and logs it if it is new.
-func (s *Saver) noteUnused(file UnusedFile) {
+func (s *Saver) noteUnused(path string, why error) {
+	file := UnusedFile{Path: path, Why: why.Error()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at := slices.IndexFunc(s.unused, func(f UnusedFile) bool { return f.Path == file.Path }); at >= 0 {
@@ -111,6 +114,10 @@ func (s *Saver) forgetUnused(path string) {
 func (s *Saver) Unused() []UnusedFile {
 	s.mu.Lock()
 	unused := slices.Clone(s.unused)
+	for _, f := range s.waiting {
+		why := "it was saved on " + f.saved.Format(time.RFC3339) + ", and waits until this node reaches another one"
+		unused = append(unused, UnusedFile{Path: f.path, Why: why, IsWaiting: true})
+	}
 	s.mu.Unlock()
 	if len(unused) == 0 {
 		return nil

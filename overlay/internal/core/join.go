@@ -39,6 +39,9 @@ func (c *Core) searched(now time.Time, in protocol.Searched) {
 	if c.join.search = in; in.Done {
 		c.hurryJoin(now)
 	}
+	if in.NamesNobody {
+		c.state.ExpectNobody(now, &c.inner)
+	}
 	if !c.state.Common.IsSyncing() {
 		c.probeContacts(in.Open)
 	}
@@ -81,11 +84,11 @@ func (c *Core) progressJoin(now time.Time) {
 	}
 	switch {
 	case j.members && common.HasCopied():
-		common.Complete(&c.inner)
+		c.state.Complete(now, &c.inner)
 	case !deadline.Due(now, j.at):
 	case c.isFirst():
 		c.haveMembers(now)
-		common.Complete(&c.inner)
+		c.state.Complete(now, &c.inner)
 	case c.views.Degree() == 0:
 		j.at = time.Time{}
 	default:

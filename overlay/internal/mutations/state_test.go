@@ -4,6 +4,8 @@ var (
 	history     = property("overlay/internal/state/shared", "TestCopiesAreWhatTheHistorySays")
 	sharedEntry = "overlay/internal/state/shared/entry.go"
 	sharedLanes = "overlay/internal/state/shared/lanes.go"
+	stateOrigin = "overlay/internal/state/origin.go"
+	resumes     = test("overlay/internal/sim", "TestAClusterResumesWithWhatItsLastNodeHad")
 )
 
 var anyFaults = property("overlay/internal/state", "TestAllNodesShowTheSameAfterAnyFaults")
@@ -130,6 +132,31 @@ var state = []mutation{
 		"R16", "a node with a wrong clock combines counts", "overlay/internal/state/shared/clock.go",
 		"if !h.trusted {", "if false {",
 		test("overlay/internal/state/shared", "TestCopiesAreEqualAfterAWrongClockWasCorrected"), "R16: ",
+	},
+	{
+		"R17", "a cluster forgets while it accepts old files", "overlay/internal/state/shared/clock.go",
+		"if now.Before(s.pauseEnds) {", "if false {",
+		resumes, "R17: ",
+	},
+	{
+		"R17", "a file is merged although another one is much newer", stateOrigin,
+		" && safeUntil >= s.Common.origin.Newest", " && safeUntil > 0",
+		resumes, "R17: ",
+	},
+	{
+		"R17", "a cluster that has run for long accepts old files", stateOrigin,
+		"isSafe := now.Before(s.acceptsUntil()) && ", "isSafe := ",
+		resumes, "R17: ",
+	},
+	{
+		"R17", "a node without entries does not send its origin", "overlay/internal/state/exchange.go",
+		" || s.hasOrigin", "",
+		test("overlay/internal/sim", "TestAClusterWithoutEntriesRefusesAStaleFile"), "R17: ",
+	},
+	{
+		"R17", "a seed does not wait for its cluster", "node/join.go",
+		"!hadPeers || up >= life.ResetAfter", "!hadPeers || up >= 0",
+		test("cmd/starling/scenarios", "TestALateSeedGivesItsClusterTimeToFindIt"), "",
 	},
 	{
 		"R1", "a signature for one group is valid in another one", "overlay/protocol/group.go",

@@ -18,8 +18,9 @@ const (
 // sharedState is what the applications of a node see.
 type sharedState struct {
 	entries map[string]protocol.SharedEntry
-	gone    map[versionID]bool // versions that the node has shown, and does not show any more
-	added   map[string]int64   // to the counter of each group, by this node
+	gone    map[versionID]bool    // versions that the node has shown, and does not show any more
+	added   map[string]int64      // to the counter of each group, by this node
+	copied  protocol.SharedCopied // the last response to CopyShared
 }
 
 // versionID identifies a write. Its value does not, because a paused node can get several writes with the same value.

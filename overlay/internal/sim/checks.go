@@ -77,6 +77,8 @@ func (c *checks) after(n *Node, in protocol.Input, out []protocol.Output) {
 			n.synced = len(n.shown)
 		case protocol.SharedChanged:
 			n.sharedChanged(o)
+		case protocol.SharedCopied:
+			n.shared.copied = o
 		case protocol.CallStarted:
 			c.calls.started(n, o)
 		case protocol.CallVerdict:

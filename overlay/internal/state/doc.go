@@ -20,6 +20,8 @@
 //   - R5: Every table has a limit in bytes. A refused write has no effect on any node.
 //   - R12: A new node is synced only when a synced node has sent it all entries, or no such node exists. This holds for each group too.
 //   - R13: A leaving node waits until another member has all its shared entries, or reports which ones are not confirmed.
+//   - R17: A cluster that was stopped for any time starts with its saved entries. An old file revives no key in a
+//     cluster that its node reaches before it decides.
 //
 // There is no promise about two nodes that write the same key at the same time, because both
 // entries exist. A write can be lost if its node crashes before another node has received it,
@@ -93,6 +95,18 @@
 // that it has written, the digest includes them, and a pull has the hashes of 256 buckets of
 // entries. The response has all entries of the buckets that differ, in several messages if necessary.
 // A response can arrive at any time, because merging twice has no effect.
+//
+// # Old files
+//
+// Nodes remember a deletion for three days, so an older file could revive a key. But while all nodes are stopped,
+// nothing is deleted or forgotten. To tell the two cases apart, nodes exchange and save two dates (protocol.Origin):
+// when the first of them started without a recent file, and the date of the newest old file that any of them had.
+//
+// For three days after it began, a cluster forgets nothing, so it knows all deletions of the three days before its
+// newest file. Meanwhile it accepts each file that is no older than that. An older cluster accepts none.
+//
+// A node decides when it has met a peer and is synced, or when discovery names nobody. So a node that was retired long
+// ago revives keys only if it decides before it meets any node that knows better.
 //
 // # Alternatives
 //

@@ -58,7 +58,19 @@ const (
 // NeighborUp adds a link of the active view.
 func (s *State) NeighborUp(id protocol.LinkID, out *protocol.Out) {
 	s.links = append(s.links, link{id: id})
-	s.SendDigest(id, out)
+	s.greet(id, out)
+}
+
+// greet sends the digest, and the origin even if there are no entries. A cluster that has forgotten all its entries
+// must still tell a late node that it has run meanwhile.
+func (s *State) greet(id protocol.LinkID, out *protocol.Out) {
+	if s.sum() != 0 || s.hasOrigin {
+		out.Add(protocol.Send{Link: id, Msg: s.digestOf(s.sum(), false)})
+	}
+}
+
+func (s *State) digestOf(sum uint64, changed bool) protocol.StateDigest {
+	return protocol.StateDigest{Digest: sum, Changed: changed, Group: s.cfg.Group, Origin: s.origin}
 }
 
 // NeighborDown removes a link of the active view.
@@ -108,7 +120,7 @@ func (s *State) SendDigest(id protocol.LinkID, out *protocol.Out) { s.sendDigest
 // sendDigest sends nothing if the digest is 0, because then no application uses the state.
 func (s *State) sendDigest(id protocol.LinkID, changed bool, out *protocol.Out) {
 	if s.sum() != 0 {
-		out.Add(protocol.Send{Link: id, Msg: protocol.StateDigest{Digest: s.sum(), Changed: changed, Group: s.cfg.Group}})
+		out.Add(protocol.Send{Link: id, Msg: s.digestOf(s.sum(), changed)})
 	}
 }
 
@@ -166,7 +178,7 @@ func (s *State) beginTurn(now time.Time, out *protocol.Out) {
 
 func (s *State) startPull(now time.Time, id protocol.LinkID, out *protocol.Out) {
 	s.pull.link, s.pull.ends = id, now.Add(s.pullTimeout())
-	m := protocol.StatePull{Hashes: s.shared.Hashes(), After: s.pull.after, Group: s.cfg.Group}
+	m := protocol.StatePull{Hashes: s.shared.Hashes(), After: s.pull.after, Group: s.cfg.Group, Origin: s.origin}
 	for owner, r := range s.replicas.All() {
 		if r.Version > 0 && !r.damaged {
 			m.Versions = append(m.Versions, protocol.StateVersion{Owner: owner, Version: r.Version})
@@ -209,7 +221,7 @@ func (s *State) respond(now time.Time, id protocol.LinkID, from peer.ID, m proto
 	for _, v := range m.Versions {
 		has[v.Owner] = v.Version
 	}
-	response := protocol.StateReplicas{Group: s.cfg.Group, Syncing: s.IsSyncing()}
+	response := protocol.StateReplicas{Group: s.cfg.Group, Syncing: s.IsSyncing(), Origin: s.origin}
 	size := 0
 	for owner, r := range s.replicas.All() {
 		if !r.visible || r.Version <= has[owner] || !r.isSigned() {

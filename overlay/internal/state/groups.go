@@ -26,10 +26,11 @@ type GroupMembers interface {
 
 // States has all parts of the replicated state of one node. It is not safe for concurrent use. Each part reports StateSynced once.
 type States struct {
-	// Common is the part that all nodes have. The caller gives it the links of the active view, and their messages.
+	// Common is the part that all nodes have. The caller gives it the links of the active view.
 	Common *State
 
 	members GroupMembers
+	resume  resuming
 	groups  []*group
 	learned time.Time    // when the rings were computed
 	inner   protocol.Out // outputs of a group that are not routed yet
@@ -136,7 +137,7 @@ func (s *States) WriteShared(now time.Time, w *protocol.WriteShared, out *protoc
 
 // CopyShared reports the shared entries of all parts.
 func (s *States) CopyShared(now time.Time, out *protocol.Out) {
-	var all protocol.SharedCopied
+	all := protocol.SharedCopied{Origin: s.Common.origin, HasMet: s.resume.hasMet}
 	s.each(now, out, func(_ string, part *State, out *protocol.Out) { part.CopyShared(now, &all, out) })
 	out.Add(all)
 }
@@ -226,6 +227,7 @@ func (s *States) Disconnected(now time.Time, id peer.ID, out *protocol.Out) {
 
 // Wake does everything that is due. It must also be called when the other state machines are woken, because it looks at the member list.
 func (s *States) Wake(now time.Time, out *protocol.Out) {
+	s.checkOrigin(now, out)
 	s.Common.Wake(now, out)
 	s.Common.askDue(now, s.members, out)
 	if now.Sub(s.learned) >= learnEvery {

@@ -73,7 +73,7 @@ func (s *State) askDue(now time.Time, members GroupMembers, out *protocol.Out) {
 	}
 	s.leave.askAt = now.Add(askEvery)
 	for i := range s.links {
-		out.Add(protocol.Send{Link: s.links[i].id, Msg: protocol.StateDigest{Digest: ^s.sum(), Changed: true, Group: s.cfg.Group}})
+		out.Add(protocol.Send{Link: s.links[i].id, Msg: s.digestOf(^s.sum(), true)})
 	}
 }
 

@@ -22,8 +22,8 @@ import (
 func stateRestore() *cobra.Command {
 	c := &cobra.Command{Use: "restore FILE", Short: "Write saved settings and counters again", Args: cobra.ExactArgs(1)}
 	c.Long = c.Short + `. FILE is a file that a sidecar has saved, or a copy of it.
-A starting sidecar reads this file unless it is older than three days. Use this command after a longer stop of all
-nodes, or with a backup. Start all nodes first, and run it on one node only.
+Use this command with a backup, or if "starling check" names a file that the sidecar has not read. A state group has a
+file of its own. Start all nodes first, and run the command on one node only.
 
 Missing keys are written with all siblings, unless they have expired. Saved counts are merged into existing counters,
 so a second restore changes nothing. Other keys that exist stay as they are. The command names each key whose counts

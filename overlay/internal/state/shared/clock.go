@@ -33,6 +33,10 @@ func stampOf(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) << 16 }
 // isNear reports whether two stamps can be from the same moment on correct clocks.
 func (s *Store) isNear(a, b uint64) bool { return max(a, b) <= stampAfter(min(a, b), s.cfg.skew()) }
 
+// RememberAllUntil makes the Store forget no deletions and combine no counts until all clocks have passed a time,
+// because copies from before a long stop can still arrive. The zero time ends that.
+func (s *Store) RememberAllUntil(t time.Time) { s.pauseEnds = t.Add(s.cfg.skew()) }
+
 // Wake ends what has expired, and forgets what is old enough. The other methods call it.
 func (s *Store) Wake(now time.Time) {
 	before := s.now
@@ -41,6 +45,9 @@ func (s *Store) Wake(now time.Time) {
 	}
 	at := now.Add(-s.cfg.RememberFor - s.cfg.skew() - s.cfg.forgetEvery()).Truncate(s.cfg.forgetEvery())
 	h := horizon{old: stampOf(at), idle: stampOf(at.Add(-s.cfg.idleAfter())), trusted: s.confirmed || s.now >= stampAfter(s.steadySince, s.cfg.RememberFor)}
+	if now.Before(s.pauseEnds) {
+		h = horizon{}
+	}
 	moved := h != s.horizon
 	s.horizon = h
 	if stampAfter(s.now, time.Second) < before {
