@@ -4,6 +4,7 @@ var (
 	history     = property("overlay/internal/state/shared", "TestCopiesAreWhatTheHistorySays")
 	sharedEntry = "overlay/internal/state/shared/entry.go"
 	sharedLanes = "overlay/internal/state/shared/lanes.go"
+	sharedDrop  = "overlay/internal/state/shared/drop.go"
 	stateOrigin = "overlay/internal/state/origin.go"
 	resumes     = test("overlay/internal/sim", "TestAClusterResumesWithWhatItsLastNodeHad")
 )
@@ -157,6 +158,26 @@ var state = []mutation{
 		"R17", "a seed does not wait for its cluster", "node/join.go",
 		"!hadPeers || up >= life.ResetAfter", "!hadPeers || up >= 0",
 		test("cmd/starling/scenarios", "TestALateSeedGivesItsClusterTimeToFindIt"), "",
+	},
+	{
+		"R18", "the counts of a dropped counter join the next one", sharedDrop,
+		"			end = until", "			_ = until",
+		property("overlay/internal/state/shared", "TestEachUseOfAKeyHasOnlyItsOwnAdditions"), "R18: ",
+	},
+	{
+		"R18", "a counter is dropped beside a node of the previous release", "overlay/internal/state/drop.go",
+		"return !s.versions.hasPrevious", "return true",
+		test("overlay/internal/sim", "TestNoCounterIsDroppedWhileAMemberOfThePreviousReleaseIsKnown"), "R18: ",
+	},
+	{
+		"R18", "a count gets a keep later, and is dropped", "overlay/internal/state/shared/counter.go",
+		" && (c.Expires > 0 || w.Keep == 0)", "",
+		test("overlay/internal/state/shared", "TestACounterIsKeptIfAnotherCopyMayNeverExpire"), "R10: ",
+	},
+	{
+		"R18", "a combined count begins another counter", sharedDrop,
+		"if c.Writer.IsZero() {", "if false {",
+		test("overlay/internal/state/shared", "TestACombinedCountEndsNoCountOfItsOwnCounter"), "R8: ",
 	},
 	{
 		"R1", "a signature for one group is valid in another one", "overlay/protocol/group.go",

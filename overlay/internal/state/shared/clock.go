@@ -50,10 +50,15 @@ func (s *Store) Wake(now time.Time) {
 	}
 	moved := h != s.horizon
 	s.horizon = h
+	dropped := s.dropBefore
+	s.dropBefore = stampOf(now.Add(-dropAfter).Truncate(dropEvery))
 	if stampAfter(s.now, time.Second) < before {
 		s.rewind(before)
 	}
 	s.wakeExpired(now)
+	if s.dropBefore != dropped {
+		s.dropEnded()
+	}
 	if !moved {
 		return
 	}

@@ -73,7 +73,9 @@ func (s *Store) add(e *entry, w *protocol.WriteShared, stamp uint64) (started ui
 	}
 	stamp = unmarked(stamp)
 	c := s.newCount(stamp)
-	if i := slices.IndexFunc(e.Counts, func(c count) bool { return s.canContinue(e.Key, &c) }); i >= 0 {
+	// A count never gets a keep later, so each count with one shows that all its earlier copies expire too.
+	isOpen := func(c count) bool { return s.canContinue(e.Key, &c) && (c.Expires > 0 || w.Keep == 0) }
+	if i := slices.IndexFunc(e.Counts, isOpen); i >= 0 {
 		c = e.Counts[i]
 		c.Changed = stamp
 	}

@@ -11,6 +11,8 @@
 //   - R8: A counter is the sum of all additions that no deletion has removed.
 //   - R9: Every table has a limit in bytes. A refused write has no effect.
 //   - R10: An entry that has expired is hidden on all nodes, and does not return without another write.
+//   - R18: An expired counter needs no memory after 20 seconds, if all its copies expire by themselves. Its counts do
+//     not join a later counter with the same key.
 //
 // # Values
 //
@@ -72,6 +74,11 @@
 // A counter expires at the latest time that any addition has set. Until then, all additions stay in the sum. An expired counter is hidden, and its counts
 // stay: if this node was partitioned or suspended, others may have added meanwhile, and then the sum returns with their additions. The first
 // addition to an expired counter deletes it and begins another one.
+//
+// A rate limit with a new key for each minute would fill the memory with such counters. So a node drops one 10 to 20
+// seconds after its end, if each count has always had an expiry and the key has no remembered deletion. Any other copy
+// then expires too, and nothing has to defeat it. The price is that an addition whose own expiry has passed may not
+// return after a partition. Expired values stay, because they must still win over older ones.
 //
 // # Forgetting
 //

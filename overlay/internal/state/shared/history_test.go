@@ -93,7 +93,9 @@ func (n *node) hear(key string, heard set) {
 // write writes on one node. The application has read the entry on a node before, which can be another one.
 func (c *cluster) write(n, read *node, w protocol.WriteShared) {
 	id := len(c.writes)
-	if w.Op == protocol.SharedAdd && c.hasEnded(n, w.Key) { // the first addition after the end deletes the others
+	n.Wake(c.clock(n))
+	// The first addition after the end deletes the others, unless the node has dropped them.
+	if w.Op == protocol.SharedAdd && c.hasEnded(n, w.Key) && n.get(w.Key) != nil {
 		removal := write{Key: w.Key, Op: protocol.SharedRemove, by: n.self, heard: maps.Clone(n.heard[w.Key])}
 		c.writes = append(c.writes, removal)
 		n.hear(w.Key, set{id: true})
@@ -334,7 +336,8 @@ func (c *cluster) checkCounter(n *node) {
 		known |= bit
 		// An addition counts, unless it was deleted, or its writer had not heard of a deletion. A node that has never heard of an expired counter can
 		// continue it, as long as others remember the old additions.
-		deleted, unsure := false, c.writes[i].Keep > 0 && c.now.Sub(c.writes[i].ends()) > c.cfg.RememberFor
+		// Once its own keep has passed, every copy may have dropped it.
+		deleted, unsure := false, c.writes[i].Keep > 0 && c.now.After(c.writes[i].ends())
 		for j := range heard {
 			if c.writes[j].Op == protocol.SharedRemove {
 				deleted = deleted || c.writes[j].heard[i]

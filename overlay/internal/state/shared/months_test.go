@@ -134,15 +134,16 @@ func TestADeletedValueDoesNotReturnAfterManyWriters(t *testing.T) {
 	}
 }
 
-// fill writes new keys until one is refused.
+// fill writes new keys until one is refused, or far more than a small Store can have.
 func fill(s *Store, now time.Time, bucket string, w protocol.WriteShared, pause time.Duration) (end time.Time, keys int, refused string) {
-	for ; ; keys++ {
+	for ; keys < 10_000; keys++ {
 		w.Key = fmt.Sprint(bucket, "/", keys)
 		if refused = s.Write(now, &w); refused != "" {
 			return now, keys, refused
 		}
 		now = now.Add(pause)
 	}
+	return now, keys, ""
 }
 
 func small() *Store {
@@ -152,6 +153,7 @@ func small() *Store {
 func TestExpiredKeysBlockOnlyTheirBucket(t *testing.T) {
 	for _, op := range []protocol.SharedOp{protocol.SharedPut, protocol.SharedMerge, protocol.SharedAdd} {
 		s, shortLived := small(), protocol.WriteShared{Op: op, Add: 1, Keep: time.Second}
+		s.DropOnlyIf(func() bool { return false }) // as beside a node of 0.16.0
 		_, capacity, _ := fill(small(), someDay, "flags", protocol.WriteShared{Value: "on"}, 0)
 		now, keys, refused := fill(s, someDay, "rate", shortLived, time.Minute)
 		if d := s.Deleted(); refused != RefusedDeleted || len(d) != 1 || d[0] != (protocol.SharedDeleted{Bucket: "rate", Keys: keys, Bytes: s.Bytes(), Full: true}) {
