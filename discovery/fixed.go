@@ -31,12 +31,18 @@ func (r *registry) observeFixed(now time.Time, source int, seen map[string]*reco
 		}
 	}
 	s.health.Entries = len(s.hosts)
+	hasNew := false
+	for name := range s.hosts {
+		_, wasListed := before[name]
+		hasNew = hasNew || !wasListed
+	}
 	for _, rec := range r.sorted {
 		switch l := rec.by(source); {
 		case l == nil:
 		case seen[rec.key] != nil:
 			if l.cand.Host == "" {
 				s.health.Entries++
+				hasNew = hasNew || l.since.Equal(now)
 			}
 		case s.hasNameOf(l.cand):
 			l.presence = min(l.presence, inPart) // it stays a contact until it expires
@@ -48,7 +54,10 @@ func (r *registry) observeFixed(now time.Time, source int, seen map[string]*reco
 		}
 	}
 	vouchFor(source, seen)
-	if len(removed.Items)+len(removed.Hosts) > 0 {
+	// A seed that is unreachable gets a new address, and the operator corrects its entry. That looks like a removal, but
+	// its application goes on. Among expected contacts, the new entry itself fails calls until the seed is back.
+	mayHaveMoved := hasNew && !s.requiresHosts
+	if len(removed.Items)+len(removed.Hosts) > 0 && !mayHaveMoved {
 		s.removals = append(s.removals[max(len(s.removals)+1-removalsMax, 0):], removed)
 	}
 }

@@ -210,7 +210,7 @@ type Source struct {
 	Entries int
 	// RequiresHosts means that calls expect an instance for each of [Complete.Hosts], even if its name has never had an
 	// address. Otherwise they only name it as left out.
-	// With SelfOptional, that holds for all entries of a Fixed list, unless the members show that they are seeds.
+	// With SelfOptional, that holds for all entries of a Fixed list.
 	RequiresHosts bool
 	// Fixed means that an operator writes the list, and that each [Partial] result has all of its entries. An entry that
 	// is missing was removed. A former address of a listed name stays until it expires.
@@ -221,6 +221,9 @@ type Source struct {
 	// It is zero unless the user has set it. The longest one of all sources applies.
 	ForgetAfter time.Duration
 
+	// FellowSeeds is for a source that lists only the nodes that it has reached. It returns the addresses at which it
+	// looks for them, without those of this node. It must not block.
+	FellowSeeds func() []string
 	// Refresh requests a query soon. It must not block.
 	Refresh func()
 	// Reload gets the valid options of the source with this name when the configuration is reloaded. They can be of

@@ -4,12 +4,12 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/discovery"
+	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Package instances decides what the contacts of a static list mean. This file passes that to the status and to the
-// member list.
+// This file passes what the contacts of a static list mean to the status and to the member list.
 
 // The values of GetStatusResponse.contacts.
 const (
@@ -36,11 +36,27 @@ func (n *Node) describeContacts() (role, whySeeds string) {
 		return contactsSeeds, "complete is false"
 	case hasComplete:
 		return contactsSeeds, "another source lists all nodes"
+	default:
+		return contactsExpected, ""
 	}
-	if why := n.calls.Instances().WhySeeds(); why != "" {
-		return contactsSeeds, why
+}
+
+// fellowSeeds returns the seeds of all sources that are not addresses of this node.
+func (n *Node) fellowSeeds() (seeds []string) {
+	for _, s := range n.sources {
+		if s.FellowSeeds != nil {
+			seeds = append(seeds, s.FellowSeeds()...)
+		}
 	}
-	return contactsExpected, ""
+	if !n.hasOnlySeeds() { // the instances of a complete list get results
+		return seeds
+	}
+	for _, c := range n.found().Candidates {
+		if health.IsOtherNode(c) && c.IsAwaited() && c.Use != discovery.UseLedBack {
+			seeds = append(seeds, c.Addrs[0])
+		}
+	}
+	return seeds
 }
 
 // retired returns the members whose contacts were removed after they had ended.

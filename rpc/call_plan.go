@@ -73,7 +73,7 @@ func (s *Service) situationLocked(c *call) *planner.Situation {
 		s.plans.table = s.Instances()
 	}
 	return &planner.Situation{
-		Now: time.Now(), Table: s.plans.table, Stops: &s.stops, Starts: &s.starts,
+		Now: time.Now(), Table: s.plans.table, Stops: &s.stops,
 		IsStopping: s.instance.IsLeaving(), StopsSoon: s.instance.PlansReturn(), IsClosing: s.endsFollowed,
 		HasQueue: c.caller.HasQueue != nil && c.caller.HasQueue(),
 	}

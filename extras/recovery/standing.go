@@ -156,7 +156,7 @@ func (v *view) isRemoved(i *instances.Instance) bool {
 		return true
 	}
 	// A sidecar that knows how to announce its return would have done so if its application had been running.
-	staysAway := inGroup(m.Entry, ExecutorGroup) && !instances.ReturnsForRecovery(m.Entry)
+	staysAway := inGroup(m.Entry, ExecutorGroup) && protocol.ConditionOf(m).Return != protocol.ReturnForRecovery
 	return m.Status == protocol.StatusLeft && (staysAway || v.now.Sub(m.Since) > removedAfter)
 }
 
@@ -206,6 +206,6 @@ func isNotReady(i *instances.Instance) bool {
 
 func isPod(i *instances.Instance) bool { return i.Record != nil && i.Record.Pod != "" }
 
-func terminates(m *protocol.Member) bool { return instances.Terminates(m.Entry) }
+func terminates(m *protocol.Member) bool { return protocol.ConditionOf(m).Order == protocol.OrderTerminate }
 
 func startOf(e *protocol.Entry) time.Time { return time.UnixMilli(int64(e.Started)) }

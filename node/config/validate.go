@@ -154,6 +154,11 @@ func (v *validation) stateGroups(c *Config) {
 	for _, name := range protocol.StateGroups(protocol.TagList(c.Tags)) {
 		v.add("tags", "the key %.70q is reserved; use state.groups", protocol.TagStateGroup+name)
 	}
+	for _, tag := range protocol.TagList(c.Tags) {
+		if protocol.IsReservedTag(tag.Key) {
+			v.add("tags", "the key %q is reserved, because sidecars set it themselves", tag.Key)
+		}
+	}
 }
 
 // notGreater reports a problem if a size is greater than another one.

@@ -34,6 +34,9 @@ func (id ID) String() string {
 // Short returns the first 8 hexadecimal digits, for people. They are not unique.
 func (id ID) Short() string { return hex.EncodeToString(id[:4]) }
 
+// Prefix returns the first four bytes as a number. Prefixes have the order of their IDs.
+func (id ID) Prefix() uint32 { return binary.BigEndian.Uint32(id[:]) }
+
 // IsZero reports whether the ID is zero.
 func (id ID) IsZero() bool { return id == ID{} }
 

@@ -173,6 +173,25 @@ func (c *codec) entryFields(e *protocol.Entry) {
 	c.flag(16, &e.Provisional)
 	number(c, 17, &e.Recalls)
 	c.opaque(18, &e.Addresses, protocol.MaxAddresses)
+	if c.optional(19, e.Condition != protocol.Condition{}) {
+		c.condition(19, &e.Condition)
+	}
+}
+
+// condition accepts any number for the lists of values, so that a later version can add some.
+func (c *codec) condition(field uint8, m *protocol.Condition) {
+	s := c.begin(field, 0)
+	number(c, 1, &m.Version)
+	number(c, 2, &m.App)
+	number(c, 3, &m.Order)
+	number(c, 4, &m.Return)
+	c.flag(5, &m.Leaves)
+	c.flag(6, &m.OnlySubscribes)
+	c.flag(7, &m.PortClosed)
+	c.flag(8, &m.WasListed)
+	c.flag(9, &m.SeesSamples)
+	number(c, 10, &m.UndrainedAfter)
+	c.end(s)
 }
 
 func (c *codec) opinion(field uint8, o *protocol.Opinion) {

@@ -61,8 +61,8 @@ func TestSamplesSetEveryField(t *testing.T) {
 		"StateUpdate.Lanes": true, "StateUpdate.WantsLane": true, "StateDigest.Group": true, "StatePull.Group": true, "StateReplicas.Group": true, "StateReplicas.Syncing": true,
 		"Gossip.Direct": true, "Ping.YourClock": true,
 		"Request.Count": true, "CastBody.Count": true, "Range.Size": true, "Graft.Origin": true, "Prune.Origin": true, "Entry.Provisional": true, "Entry.Recalls": true,
-		"StateDigest.Origin": true, "StatePull.Origin": true, "StateReplicas.Origin": true,
-		"Origin.Began": true, "Origin.Newest": true,
+		"Entry.Condition": true, "Result.Condition": true, "Result.Known": true, "Result.Waited": true,
+		"Result.WaitedForWorkers": true,
 		"Entry.Addresses": true, "Call.ExcludedNames": true,
 		"Opinion.Proof": true, "Tombstone.Proof": true, // added later, with a golden frame for each
 	}
@@ -83,7 +83,9 @@ func TestSamplesSetEveryField(t *testing.T) {
 				if v.Field(i).IsZero() && !zeroWanted[v.Type().Name()+"."+f.Name] {
 					t.Errorf("%s.%s is zero", path, f.Name)
 				}
-				walk(path+"."+f.Name, v.Field(i))
+				if !v.Field(i).IsZero() {
+					walk(path+"."+f.Name, v.Field(i))
+				}
 			}
 		default:
 		}

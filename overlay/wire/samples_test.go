@@ -251,9 +251,15 @@ func goldens() []struct {
 		excluding.ExcludedNames = names
 		add("call", Append(nil, excluding))
 	}
-	origin := protocol.Origin{Began: 1700000000000, Newest: 1690000000000}
-	add("state_digest", Append(nil, protocol.StateDigest{Origin: origin}))
-	add("state_pull", Append(nil, protocol.StatePull{Origin: origin}))
-	add("state_replicas", Append(nil, protocol.StateReplicas{Origin: origin}))
+	condition := protocol.Condition{
+		Version: 3, UndrainedAfter: 1500, App: protocol.AppUndrained, Order: protocol.OrderExit, Return: protocol.ReturnPlain,
+		Leaves: true, OnlySubscribes: true, PortClosed: true, WasListed: true, SeesSamples: true,
+	}
+	stopping := &protocol.Entry{ID: id(0xa1), Name: "alice", Started: 1, Incarnation: 1, Condition: condition}
+	add("sync_records", Append(nil, protocol.SyncRecords{Records: []protocol.Record{{Entry: stopping}}}))
+	held := result
+	held.Result.Condition, held.Result.Known = &condition, protocol.Known{Newest: 0xa1a1a1a1, NewestAge: 900, Absent: 7}
+	held.Result.Waited, held.Result.WaitedForWorkers = time.Second, true
+	add("answer", Append(nil, protocol.Answer{ID: callID, Node: held.Node, Result: &held}))
 	return all
 }

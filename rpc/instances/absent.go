@@ -1,7 +1,6 @@
 package instances
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -14,19 +13,17 @@ import (
 
 // noteAbsent lists the instances that have no living sidecar and may serve users, and the unresolved names.
 func (t *Table) noteAbsent(now time.Time) {
+	isUnsampled := t.unsampled()
 	for _, i := range t.all {
-		if m := i.Member; m != nil && !m.TakesPart() && !m.Superseded && !m.Doubtful && t.mayServe(now, i) {
+		if m := i.Member; m != nil && !m.TakesPart() && !m.Superseded && !m.Doubtful {
+			i.isAbsent = i.mayServe(now) && !t.holders().HasReplaced(m) && !isUnsampled(i)
+		}
+		if i.isAbsent {
 			t.absent = append(t.absent, i)
 		}
 	}
-	t.absent = slices.DeleteFunc(t.absent, func(i *Instance) bool { return t.holders().HasReplaced(i.Member) })
-	for _, m := range t.former {
-		if t.byName[m.Entry.Name] == nil {
-			t.absent = append(t.absent, t.instanceOf(m))
-		}
-	}
 	t.absent = append(t.absent, t.unresolved...)
-	slices.SortFunc(t.absent, func(a, b *Instance) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(t.absent, byName)
 }
 
 // HasAbsent reports whether a call can leave out an instance, now or later.
@@ -35,45 +32,35 @@ func (t *Table) HasAbsent() bool { return len(t.absent) > 0 }
 // MayServe reports whether nothing shows that an instance has ended. The table need not have it.
 func (t *Table) MayServe(now time.Time, name string) bool {
 	i := t.byName[name]
-	return i == nil || i.Member == nil || t.mayServe(now, i)
+	if i == nil {
+		return !t.Roll.HasEnded(name)
+	}
+	return i.Member == nil || i.mayServe(now)
 }
 
-func (t *Table) mayServe(now time.Time, i *Instance) bool {
+func (i *Instance) mayServe(now time.Time) bool {
 	if i.notice(now, "") != leaving {
 		return i.State(now) != Terminating
 	}
-	return !t.Omits(i) && t.LeavesApplication(i.Member)
+	return i.source() != withdrawn && i.leavesApplication()
 }
 
-// Omits reports whether a complete list lacks an instance.
-func (t *Table) Omits(i *Instance) bool {
-	return i.source() == withdrawn || (!i.IsListed() && t.List.IsWhole && t.List.HasEntries())
+// MayForget reports whether calls can do without a member that is down, and that discovery does not list.
+//
+// A list names a new instance only some seconds after its start. If the sidecar crashes before that, the list lacks it
+// although its application runs. But a task that crashes at each start is never listed, and never serves.
+func (t *Table) MayForget(now time.Time, m *protocol.Member) bool {
+	i := t.byName[m.Entry.Name]
+	return !t.List.HasAll() || i == nil || !i.isAbsent || (i.hasNeverServed(true) && !i.IsTarget(now))
 }
 
-// LeavesApplication reports whether an application still served when a sidecar stopped. A sidecar that the application
-// has never reached knows nothing about it, so the last one that had methods or saw the end decides.
-func (t *Table) LeavesApplication(last *protocol.Member) bool {
-	if hasEnded(last.Entry) || (last.TakesPart() && !Leaves(last.Entry)) { // only its last entry shows the end
-		return false
+// hasNeverServed reports whether no application has served a method at an instance. Subscribers can count too.
+func (i *Instance) hasNeverServed(countsSubscribers bool) bool {
+	witness := i.witness()
+	if witness == nil {
+		return i.Member != nil && i.condition().App == protocol.AppUnseen
 	}
-	var witness *protocol.Member
-	for _, m := range slices.Insert(t.upTo(last), 0, last) { // the table can have an older entry of last
-		isLater := witness == nil || m.Entry.Started > witness.Entry.Started
-		if isLater && (len(m.Entry.Handlers) > 0 || hasEnded(m.Entry)) {
-			witness = m
-		}
-	}
-	if witness == nil || hasEnded(witness.Entry) {
-		return false
-	}
-	hasCrashed := witness.Status == protocol.StatusDown && !witness.Entry.Draining
-	return hasCrashed || announcesReturn(witness.Entry)
-}
-
-// HasNeverServed reports whether no known sidecar of an instance has ever served a method.
-func (t *Table) HasNeverServed(i *Instance) bool {
-	hasServed := func(m *protocol.Member) bool { return !slices.Contains(m.Entry.Groups, IdleGroup) }
-	return i.Member != nil && !hasServed(i.Member) && !slices.ContainsFunc(t.Processes(i.Name), hasServed)
+	return !countsSubscribers && protocol.ConditionOf(witness).OnlySubscribes
 }
 
 // leftOutFrom returns when calls begin to leave out an absent instance. Until then, they report it or wait for it.

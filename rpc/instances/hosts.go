@@ -106,7 +106,7 @@ func (m *hostMatcher) index() (advertised, named, labeled map[hostPort]*Instance
 		}
 		index[key] = i
 	}
-	for _, member := range m.table.Roster.Members {
+	for _, member := range m.table.members {
 		i := m.table.byName[member.Entry.Name]
 		if i.Member != member || m.hasEntry[i] {
 			continue

@@ -56,7 +56,7 @@ func (t *Table) LeftOut(now time.Time, s *Selector) (l LeftOut) {
 	for _, i := range t.absent {
 		switch {
 		case now.Before(t.leftOutFrom(i)), deadline.Due(now, t.expiry(i)), s.Require.expects(now, i), !matches(i):
-		case s.Require == RequireServing && t.HasNeverServed(i): // that rule also excuses such a member while it lives
+		case s.Require == RequireServing && i.hasNeverServed(s.IsForTopic): // it is also excused while it lives
 		case t.List.IsAddressless(i.Name):
 			l.Addressless = append(l.Addressless, i.Name)
 		default:
@@ -132,5 +132,5 @@ func (c *LeftOutCache) Of(now time.Time, t *Table, s *Selector) LeftOut {
 func (s *Selector) leavesOutLike(o *Selector) bool {
 	return s.Handler == o.Handler && s.Group == o.Group && s.Zone == o.Zone && slices.Equal(s.Tags, o.Tags) &&
 		s.Workload == o.Workload && maps.Equal(s.Labels, o.Labels) && s.WholeWorkloads == o.WholeWorkloads &&
-		s.Require == o.Require
+		s.Require == o.Require && s.IsForTopic == o.IsForTopic
 }

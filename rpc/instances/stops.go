@@ -11,10 +11,6 @@ import (
 // Stops remembers when this node learned that members stop and want to return. It has at most one entry for each
 // member. The zero value is empty, and its methods are safe for concurrent use.
 type Stops struct {
-	// Saved has the names of the other members that the previous sidecar knew, except the former members, of which
-	// more is known. Set it before the first use.
-	Saved []string
-
 	mu sync.Mutex
 	at map[peer.ID]time.Time
 }
@@ -27,7 +23,7 @@ func (s *Stops) Note(now time.Time, roster *protocol.Roster, changes []protocol.
 		s.at = map[peer.ID]time.Time{}
 	}
 	for _, c := range changes {
-		if id := c.Member.Entry.ID; announcesReturn(c.Member.Entry) && s.at[id].IsZero() {
+		if id := c.Member.Entry.ID; announcesReturn(c.Member) && s.at[id].IsZero() {
 			s.at[id] = now
 		}
 	}

@@ -171,7 +171,7 @@ func (t *step) startAbcastRound(c *Call, r *Round) {
 	t.makeWay(c, &r.Start.Select)
 	r.Expected = &r.Start.Select
 	// If the only round selects as the caller did, the other instances get their gaps with it. That needs no names.
-	if p.rounds == 1 && len(p.open) == 0 && !c.Selector.NeedsTable() && !c.Table.HasHeir(p.began, &c.Selector) {
+	if p.rounds == 1 && len(p.open) == 0 && !c.Selector.NeedsTable() && !c.Table.Inherits(p.began, &c.Selector) {
 		r.Expected = &c.Selector.Selector
 		p.hasSentGaps = true
 	}

@@ -117,7 +117,7 @@ func (c Config) Source(self discovery.Sidecar) (discovery.Source, error) {
 	// stopped gossiping can be alive.
 	return discovery.Source{
 		Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, ForgetAfter: c.ForgetAfter,
-		Refresh: g.Refresh, Leave: g.leave, Describe: g.Describe, Counters: g.Counters,
+		Refresh: g.Refresh, Leave: g.leave, Describe: g.Describe, Counters: g.Counters, FellowSeeds: g.FellowSeeds,
 	}, nil
 }
 

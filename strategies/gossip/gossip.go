@@ -52,8 +52,9 @@ type Gossip struct {
 
 	lookUp func(ctx context.Context, entry string) ([]netip.AddrPort, error)
 
-	mu    sync.Mutex         // guards seeds
-	seeds [][]netip.AddrPort // the last addresses of each entry of join
+	mu      sync.Mutex         // guards seeds and fellows
+	fellows []string           // see FellowSeeds
+	seeds   [][]netip.AddrPort // the last addresses of each entry of join
 
 	// Only Run uses the fields below.
 	addrs   []string          // addresses of this node in the current session

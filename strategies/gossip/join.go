@@ -69,6 +69,7 @@ func (s *session) keepJoining(ctx context.Context, results chan<- error) {
 // join contacts nodes until one responds. It returns an error if this node knows no other node although it should.
 func (s *session) join(ctx context.Context, snapshot []netip.AddrPort, lookupFor time.Duration) error {
 	configured, err := s.resolve(ctx, lookupFor)
+	s.noteFellows()
 	isSeed := slices.ContainsFunc(configured, s.isSelf)
 	alone := s.alone()
 	targets := s.withoutLive(slices.Clone(configured))

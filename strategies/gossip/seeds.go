@@ -114,3 +114,22 @@ func (s *session) isLoneSeed() bool {
 	hasOther := slices.ContainsFunc(seeds, func(a netip.AddrPort) bool { return live[a] && !s.isSelf(a) })
 	return len(s.cfg.Join) == 0 || (slices.ContainsFunc(seeds, s.isSelf) && !hasOther)
 }
+
+// noteFellows finds the entries of join that are not this node.
+func (s *session) noteFellows() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fellows = nil
+	for i, addrs := range s.seeds {
+		if !slices.ContainsFunc(addrs, s.isSelf) {
+			s.fellows = append(s.fellows, s.cfg.Join[i])
+		}
+	}
+}
+
+// FellowSeeds is [discovery.Source.FellowSeeds].
+func (g *Gossip) FellowSeeds() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.fellows
+}

@@ -255,7 +255,7 @@ func sizeOf(rec *protocol.Record) int {
 	case e.Signed != "":
 		return n + 8 + len(e.Signed)
 	}
-	n += 96 + len(e.Name) + len(e.Zone) + len(e.Addresses)
+	n += 136 + len(e.Name) + len(e.Zone) + len(e.Addresses)
 	for _, list := range [][]string{e.Addrs, e.Handlers, e.Groups} {
 		for _, s := range list {
 			n += 4 + len(s)

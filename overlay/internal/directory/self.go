@@ -31,6 +31,7 @@ func (d *Directory) UpdateSelf(now time.Time, to protocol.UpdateSelf, out *proto
 	e.Zone, e.Tags, e.Handlers, e.Groups = to.Zone, to.Tags, to.Handlers, to.Groups
 	e.Streams, e.Draining, e.Provisional, e.Recalls = to.Streams, to.Draining, to.Provisional, to.Recalls
 	e.Addresses = to.Addresses
+	e.Condition = to.Condition
 	if e.Equal(d.self.entry) {
 		return
 	}

@@ -86,7 +86,7 @@ func TestAMemberSucceedsOneVoterAtMost(t *testing.T) {
 func TestCopiesOfOneFileSucceedOneVoter(t *testing.T) {
 	roster := rosterOf("x y a", time.Now())
 	for _, m := range roster.Members {
-		m.Entry.Tags = []protocol.Tag{{Key: formerTag, Value: "b"}}
+		m.Entry.Tags = []protocol.Tag{{Key: protocol.TagFormerName, Value: "b"}}
 	}
 	roster.Members[2].Entry.Tags[0].Value = "c" // it already stands for a
 	if got := namesOf(absentVoters(savedOf("a b c d").Voters, roster)); !slices.Equal(got, []string{"c", "d"}) {

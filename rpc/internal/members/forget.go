@@ -112,6 +112,14 @@ type Discovery interface {
 	Confirm() bool
 }
 
+// Ends connects ForgetWithdrawn with what calls know about instances.
+type Ends struct {
+	// IsShown reports whether the lists show the end of a member's instance, and do not only lack it.
+	IsShown func(*protocol.Member) bool
+	// Note gets each member before it is forgotten.
+	Note func(*protocol.Member)
+}
+
 const (
 	// ForgetEvery is the time between two checks for a member to forget. It is also the delay between two nodes: the one with the
 	// lowest ID acts first, so that usually only one of them pings the cluster.
@@ -126,7 +134,7 @@ const (
 // goes down one member after another. So more than half of the members must reply to a new ping, which only one side can achieve. One
 // member is forgotten at a time, because then a majority of the old list and one of the new list overlap (Ongaro, Consensus: Bridging
 // Theory and Practice, section 4.1). spec/Majority.tla has a model.
-func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Logger) {
+func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, ends Ends, log *slog.Logger) {
 	var roster *protocol.Roster
 	var c census
 	var missing []*protocol.Member
@@ -154,7 +162,7 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 		}
 		seen := roster
 		s.unlisted.Store(new(sync.OnceValue(func() []peer.ID { return unlistedOf(seen, d) })))
-		m := firstWithdrawn(missing, c.isAtRisk(), d)
+		m := firstWithdrawn(missing, c.isAtRisk(), d, ends)
 		switch {
 		case m == nil:
 			next = peer.ID{}
@@ -169,8 +177,12 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 			continue
 		}
 		// The census is from before the ping. New members that replied may have become provisional since then.
-		if s.majorityReplies(ctx, c) && s.HasMajority() && s.forget(ctx, []peer.ID{next}) == nil {
-			log.Info("member forgotten: it is down, and discovery no longer lists it", "peer", m.Entry.Name, "id", next.Short())
+		if s.majorityReplies(ctx, c) && s.HasMajority() {
+			ends.Note(m)
+			if s.forget(ctx, []peer.ID{next}) == nil {
+				log.Info("member forgotten: it is down, and discovery no longer lists it", "peer", m.Entry.Name,
+					"id", next.Short())
+			}
 		}
 		due = time.Now().Add(forgetRetry)
 	}
@@ -180,9 +192,9 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d Discovery, log *slog.Lo
 func (c census) isAtRisk() bool { return c.Down > 0 && !c.isMajorityOf(c.Alive+c.Suspect-1, 0) }
 
 // firstWithdrawn returns the next member to forget, or nil. A member stays for as long as calls report it, unless the majority is at risk.
-func firstWithdrawn(missing []*protocol.Member, atRisk bool, d Discovery) *protocol.Member {
+func firstWithdrawn(missing []*protocol.Member, atRisk bool, d Discovery, ends Ends) *protocol.Member {
 	for _, m := range missing {
-		if (atRisk || !m.IsTarget(time.Now())) && d.Withdrawn(m.Entry.Addrs) {
+		if (atRisk || !m.IsTarget(time.Now())) && d.Withdrawn(m.Entry.Addrs) && ends.IsShown(m) {
 			return m
 		}
 	}

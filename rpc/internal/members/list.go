@@ -151,7 +151,7 @@ func newMember(m *protocol.Member, self, linked bool) *starlingv1.Member {
 	e, tags := m.Entry, protocol.TagMap(m.Entry.Tags)
 	version := tags[protocol.TagProgram]
 	delete(tags, protocol.TagProgram)
-	delete(tags, formerTag)
+	delete(tags, protocol.TagFormerName)
 	groups := slices.DeleteFunc(slices.Clone(e.Groups), func(g string) bool {
 		return strings.HasPrefix(g, protocol.PrivateGroup)
 	})

@@ -117,6 +117,11 @@ func (s *Service) NeighborDown(out protocol.NeighborDown) {
 	}
 }
 
+// Neighbors returns the nodes to which this one has links, sorted by ID.
+func (s *Service) Neighbors() []peer.ID {
+	return slices.SortedFunc(maps.Keys(*s.links.Load()), peer.ID.Compare)
+}
+
 // Close ends all watches.
 func (s *Service) Close() {
 	s.mu.Lock()
@@ -131,7 +136,7 @@ func (s *Service) Describe(up *protocol.UpdateSelf) {
 	defer s.mu.Unlock()
 	up.Provisional, up.Recalls = s.provisional, s.standing.recalls()
 	if former := s.standing.saved.former; former != "" && up.Recalls != 0 && len(up.Tags) < protocol.MaxTags {
-		tags := map[string]string{formerTag: former}
+		tags := map[string]string{protocol.TagFormerName: former}
 		maps.Copy(tags, protocol.TagMap(up.Tags))
 		up.Tags = protocol.TagList(tags)
 	}

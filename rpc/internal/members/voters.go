@@ -110,8 +110,13 @@ func (s *Service) SavedAddrs() (own []string, others [][]string) {
 	return own, others
 }
 
-// SavedNames returns the names of the other members in the members file.
-func (s *Service) SavedNames() []string {
+// SavedStart returns when the process started that has saved the members file, or zero. Call it before Establish.
+func (s *Service) SavedStart() time.Time {
 	saved := s.standingNow().saved
-	return slices.DeleteFunc(namesOf(saved.Voters), func(name string) bool { return name == saved.Self })
+	for _, v := range saved.Voters {
+		if v.Name == saved.Self {
+			return time.UnixMilli(int64(v.Started))
+		}
+	}
+	return time.Time{}
 }

@@ -97,7 +97,9 @@ func (k *call) gone(t *target) protocol.CallVerdict {
 	case t.request.ReplySize > 0:
 		return k.replyLost(t, "the node is gone")
 	case t.hasLeft():
-		return k.verdict(t, protocol.Left, "the node left the cluster")
+		left := k.verdict(t, protocol.Left, "the node left the cluster")
+		left.Result.Condition = new(protocol.ConditionOf(t.member)) // the layer above may not have its last entry yet
+		return left
 	case t.confirmed():
 		return k.verdict(t, protocol.Lost, "the node received the request and then went down: "+t.member.Why)
 	}

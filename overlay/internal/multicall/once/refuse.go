@@ -7,22 +7,23 @@ const (
 	whyDraining = protocol.WordsDraining + " and accepts no new calls"
 )
 
-var codes = map[string]string{
-	whyDraining:                          protocol.CodeDraining,
-	whyLeaving:                           protocol.CodeLeaving,
-	whyLeaving + protocol.WordsExited:    protocol.CodeLeaving,
-	whyLeaving + protocol.WordsStillRuns: protocol.CodeLeaving,
-}
-
-// Unwilling returns why a node accepts no new calls, or "". Some calls are also for nodes that are draining.
-func Unwilling(self *protocol.Entry, leaving, evenDraining bool) string {
+// Refusal returns the result of a node that accepts no new calls, and whether it accepts none. Some calls are also for
+// nodes that are draining.
+func Refusal(self *protocol.Entry, leaving, evenDraining bool) (r protocol.Result, refuses bool) {
 	switch {
 	case leaving:
-		return whyLeaving + protocol.WordsOfStop(self.Groups)
+		r = Rejected(whyLeaving + self.Condition.WordsOfStop())
+		r.Code = protocol.CodeLeaving
 	case self.Draining && !evenDraining:
-		return whyDraining
+		r = Rejected(whyDraining)
+		r.Code = protocol.CodeDraining
+	default:
+		return r, false
 	}
-	return ""
+	if !protocol.IsPrevious(self) {
+		r.Condition = &self.Condition
+	}
+	return r, true
 }
 
 // Forgotten returns the result of a call that a node does not know any more, or whose number it has seen with another call. The handler will
@@ -41,7 +42,6 @@ func IsForgotten(r *protocol.Result) bool {
 // Rejected returns the result of a call that a node has not run, and will not run.
 func Rejected(why string) protocol.Result {
 	return protocol.Result{
-		Outcome: protocol.Rejected, Executed: protocol.ExecutedNo, Stage: protocol.StageFinished,
-		Reason: why, Code: codes[why],
+		Outcome: protocol.Rejected, Executed: protocol.ExecutedNo, Stage: protocol.StageFinished, Reason: why,
 	}
 }

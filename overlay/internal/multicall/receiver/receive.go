@@ -64,7 +64,11 @@ func (r *Calls) join(now time.Time, c *call, on protocol.LinkID, from protocol.P
 
 // needsPayload reports whether this node waits for the payload to run the call.
 func (r *Calls) needsPayload(now time.Time, c *call) bool {
-	return !c.complete() && (c.state == incomplete || c.state == undecided && r.refusal(now, c) == "")
+	if c.complete() || c.state != undecided {
+		return !c.complete() && c.state == incomplete
+	}
+	_, refuses := r.refusal(now, c)
+	return !refuses
 }
 
 // others returns the links over which a call is forwarded: those to neighbors that are not known to have it.

@@ -8,20 +8,20 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// refusal returns why this node does not run a call, or "".
-func (r *Calls) refusal(now time.Time, c *call) string {
+// refusal returns the result of a call that this node does not run, and whether it does not.
+func (r *Calls) refusal(now time.Time, c *call) (protocol.Result, bool) {
 	self := r.members.Self()
-	switch unwilling := once.Unwilling(self, r.leaving, c.Select.Draining); {
+	switch refusal, refuses := once.Refusal(self, r.leaving, c.Select.Draining); {
 	case !c.Select.Match(self):
-		return "the node is not selected by the call's targets"
-	case unwilling != "":
-		return unwilling
+		return once.Rejected("the node is not selected by the call's targets"), true
+	case refuses:
+		return refusal, true
 	case !now.Before(c.Deadline):
-		return "the request arrived after the caller's deadline"
+		return once.Rejected("the request arrived after the caller's deadline"), true
 	case r.started.After(c.Began):
-		return "the node started after the call"
+		return once.Rejected("the node started after the call"), true
 	}
-	return ""
+	return protocol.Result{}, false
 }
 
 // decide passes the request to the application, or rejects it.
@@ -29,9 +29,9 @@ func (r *Calls) decide(now time.Time, c *call, out *protocol.Out) {
 	if c.state != undecided {
 		return
 	}
-	switch why := r.refusal(now, c); {
-	case why != "":
-		r.finish(now, c, once.Rejected(why), out)
+	switch refusal, refuses := r.refusal(now, c); {
+	case refuses:
+		r.finish(now, c, refusal, out)
 	case !c.complete():
 		c.state = incomplete
 	default:

@@ -1,0 +1,138 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/idle"
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/rpc"
+	"github.com/starlingmesh/starling/rpc/roll"
+)
+
+// A node keeps the roll of its cluster in a file, so that the roll outlasts a restart of all sidecars. It writes each
+// change, because a sidecar that is killed cannot save anything.
+
+// rollFile is the content of that file.
+type rollFile struct {
+	Format  int    `json:"format"`
+	Cluster string `json:"cluster"`
+	// Keys has the fingerprints that the node accepted. Without any, Node identifies the writer.
+	Keys []string `json:"keys,omitempty"`
+	Node string   `json:"node"`
+
+	SavedAt   time.Time   `json:"saved_at"`
+	ExpiresAt time.Time   `json:"expires_at"`
+	Lines     []roll.Line `json:"lines"`
+}
+
+const (
+	rollFormat   = 1
+	rollBytesMax = 64 << 20
+	// rollPerLine is the pause after a save for each line, so that a large cluster does not keep the disk busy.
+	rollPerLine = 5 * time.Millisecond
+	// rollRenewal is the time after which a file is saved again, long before it expires.
+	rollRenewal = 24 * time.Hour
+)
+
+// rollPath returns the place of the file, or an empty string. The members file is usually lost in a reboot.
+func rollPath(folder, membersPath string) string {
+	if folder == "" {
+		return besideMembers(membersPath, "roll")
+	}
+	return filepath.Join(folder, "roll")
+}
+
+// readRoll returns what the previous process has saved. A sidecar of 0.16.0 has saved it in the other file.
+func (n *Node) readRoll(served *servedFile) rpc.SavedRoll {
+	if len(served.Members) > 0 {
+		return rpc.SavedRoll{Lines: served.Members, At: served.LeftAt}
+	}
+	if n.rollPath == "" {
+		return rpc.SavedRoll{}
+	}
+	var saved rollFile
+	data, err := userfile.Read(n.rollPath, rollBytesMax)
+	if err == nil {
+		err = json.Unmarshal(data, &saved)
+	}
+	if err == nil && saved.Format != rollFormat {
+		err = fmt.Errorf("unsupported format %d", saved.Format)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		n.log.Warn("cannot read the roll of instances; other nodes will send theirs", "file", n.rollPath, "err", err)
+	case !n.owns(&saved):
+		n.log.Warn("ignoring the roll of instances, because another cluster has saved it", "file", n.rollPath)
+	case time.Now().Before(saved.ExpiresAt):
+		return rpc.SavedRoll{Lines: saved.Lines, At: saved.SavedAt}
+	}
+	return rpc.SavedRoll{}
+}
+
+// owns reports whether this cluster has saved a file. Staging often has the name and a copy of the disks of production,
+// whose instances it would miss in each call. But it has another key.
+func (n *Node) owns(saved *rollFile) bool {
+	own := n.fingerprints()
+	isShared := slices.ContainsFunc(saved.Keys, func(key string) bool { return slices.Contains(own, key) })
+	isOwn := len(own)+len(saved.Keys) == 0 && saved.Node == n.mesh.Self().Name
+	return saved.Cluster == n.cfg.Cluster && (isShared || isOwn)
+}
+
+// keepRoll updates the file until the node has left or is killed.
+func (n *Node) keepRoll(ctx context.Context) error {
+	if n.rollPath == "" {
+		return nil
+	}
+	renewal := time.NewTicker(rollRenewal)
+	defer renewal.Stop()
+	for lines := 0; idle.Sleep(ctx, restart.Notice+time.Duration(lines)*rollPerLine) == nil; {
+		lines = n.writeRoll(false)
+		select {
+		case <-n.calls.RollChanged():
+		case <-renewal.C:
+		case <-ctx.Done():
+		}
+	}
+	if n.aborted.Err() == nil {
+		n.writeRoll(true)
+	}
+	return nil
+}
+
+// writeRoll saves the roll, and returns the number of its lines. It ignores errors, because the entries already warn of a
+// folder that is not writable.
+func (n *Node) writeRoll(isLast bool) int {
+	keepFor := roll.EndsFor
+	if n.calls.Instances().List.HasAll() {
+		keepFor = 0
+		// The list is the roll. The next sidecar only needs to know what the others are about to register.
+		if isLast && n.calls.PlansReturn() {
+			keepFor = restart.Arrival
+		}
+	}
+	var saved rpc.SavedRoll
+	if keepFor > 0 {
+		saved = n.calls.Roll()
+	}
+	switch {
+	case n.NameInUse(): // a failed start keeps the file of the previous process
+	case len(saved.Lines) == 0:
+		_ = os.Remove(n.rollPath)
+	default:
+		_ = saveJSON(n.rollPath, rollFile{
+			Format: rollFormat, Cluster: n.cfg.Cluster, Keys: n.fingerprints(), Node: n.mesh.Self().Name,
+			SavedAt: saved.At, ExpiresAt: saved.At.Add(keepFor), Lines: saved.Lines,
+		})
+	}
+	return len(saved.Lines)
+}

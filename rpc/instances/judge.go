@@ -1,0 +1,167 @@
+package instances
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Failure is the result of an instance on which a call has not succeeded.
+type Failure struct {
+	Verdict, Code string
+	Node          peer.ID            // the sidecar that the result is about; zero: none
+	Condition     protocol.Condition // in the result
+	Method        string
+	// Before and After describe the instance at the start of the call and at the time of its result.
+	Before, After *Instance
+}
+
+// Ruling is what a failure means for its call. The zero value makes the call fail.
+type Ruling struct {
+	State     State // empty: unknown
+	IsExcused bool
+	// LeftOut is the name of an instance that may serve users although the failure of its sidecar is excused, or empty.
+	LeftOut string
+}
+
+// Judge is the only function that excuses a failure. t is the present table, and began that of the call's start.
+func (t *Table) Judge(now time.Time, r Require, f Failure, began *Table) Ruling {
+	f.After = f.After.with(f.Node, f.Condition)
+	row := decide(t.factsOf(now, &f))
+	ruling := Ruling{State: row.state, IsExcused: !row.counts.has(r)}
+	if ruling.IsExcused && row.state == Terminating && f.After.Member != nil {
+		ruling.LeftOut = t.survivorOf(&f, began)
+	}
+	return ruling
+}
+
+// with returns the instance as its sidecar has stated it in a refusal, which can overtake the entry.
+func (i *Instance) with(node peer.ID, c protocol.Condition) *Instance {
+	own := i.condition()
+	isNewer := c.Version > own.Version || !own.Leaves
+	if !c.Leaves || !isNewer || i.Member == nil || i.Member.Entry.ID != node {
+		return i
+	}
+	c.Order = max(c.Order, own.Order)
+	newer := *i
+	newer.stated = &c
+	return &newer
+}
+
+// survivorOf returns the name of an instance that goes on after the end of a sidecar, or an empty string.
+//
+// A caller that stalls hears of a stop and of the next sidecar at once. That one may have served since before the call
+// began, and the call has not asked it. So an end excuses no successor, whether it has the name or the address.
+func (t *Table) survivorOf(f *Failure, began *Table) string {
+	i := f.After
+	if next := t.byName[i.Name]; next != nil && next.Member != nil && next.Member.TakesPart() && !i.isProcess {
+		if next.Member.Entry.ID != f.Node && !f.Node.IsZero() {
+			return i.Name
+		}
+	}
+	if next := t.TakenOver(i); next != nil {
+		if began.Named(next.Name) == nil {
+			return next.Name
+		}
+		return ""
+	}
+	if i.condition().Leaves && i.source() != withdrawn && i.leavesApplication() {
+		return i.Name
+	}
+	return ""
+}
+
+func (t *Table) factsOf(now time.Time, f *Failure) facts {
+	source, code := f.After.source(), f.code()
+	if source == ready && f.Before.source() == notReady {
+		source = notReady
+	}
+	notice := f.After.notice(now, code)
+	if notice == leaving && f.followsExit(now) {
+		notice = leavingAfterExit
+	}
+	status := f.After.status()
+	if status == down && t.IsCutOff && !f.After.isRetired {
+		status = living // as far as this node knows
+	}
+	return source | status | notice | t.resultOf(now, f, code)
+}
+
+// code returns why the sidecar did not pass the request on, or an empty string.
+func (f *Failure) code() string {
+	switch f.Verdict {
+	case "left":
+		return protocol.CodeLeaving
+	case "rejected", "no_handler":
+		return f.Code
+	default: // the code of an app_error is the application's
+		return ""
+	}
+}
+
+// followsExit reports whether the sidecar that was alive at the start of the call has seen its application exit. Once
+// it has left, that proves nothing, because the next application may serve before its sidecar has joined.
+func (f *Failure) followsExit(now time.Time) bool {
+	hasWaitedInVain := f.Verdict != "rejected" && !f.After.IsLiving(now) && f.After.AwayFor(now) > restart.Notice
+	if !f.Before.IsLiving(now) || hasWaitedInVain {
+		return false
+	}
+	return f.After.Member.Entry.ID == f.Before.Member.Entry.ID && f.After.condition().App == protocol.AppExited
+}
+
+// resultOf returns what a failure shows.
+func (t *Table) resultOf(now time.Time, f *Failure, code string) facts {
+	switch f.Verdict {
+	case "down", "lost", "unreachable", "left":
+		return noSidecar
+	case "handler_gone":
+		return t.absenceOf(f, code)
+	}
+	switch {
+	case code == protocol.CodeLeaving, f.Verdict == "not_attempted" && !f.After.IsLiving(now):
+		return noSidecar
+	case code == protocol.CodeDraining && !f.Condition.Serves():
+		return exited
+	case code == protocol.CodePortClosed:
+		return portClosed
+	case (code == "" || code == protocol.CodeNeverServed) && f.Verdict == "no_handler":
+		return t.absenceOf(f, code)
+	default:
+		return failed
+	}
+}
+
+// absenceOf returns why no application has handled a request. A closed connection alone can be a crash.
+func (t *Table) absenceOf(f *Failure, code string) facts {
+	c := f.Condition
+	lacksMethod := code == protocol.CodeNeverServed && c.Serves()
+	isFirstStart := (c.App == protocol.AppUnseen || c.OnlySubscribes) && !t.wasServed(f)
+	switch {
+	case c.PortClosed:
+		return portClosed
+	case c.Order != protocol.OrderNone && !lacksMethod:
+		return exited
+	case f.Before.IsListed(), f.After.IsListed():
+		return noApp
+	case code == protocol.CodeNeverServed && t.List.IsWhole, isFirstStart, c.App == protocol.AppUndrained:
+		return notYet
+	default:
+		return noApp
+	}
+}
+
+// wasServed reports whether an earlier sidecar of the instance served the method to its end, so that its application
+// may have served users ever since. The table need not have the sidecar of the result yet.
+func (t *Table) wasServed(f *Failure) bool {
+	i := t.byName[f.After.Name]
+	if i == nil || i.Member == nil {
+		return false
+	}
+	last := i.predecessor
+	if i.Member.Entry.ID != f.Node && i.leavesApplication() {
+		last = i.witness()
+	}
+	return last != nil && (&protocol.Selector{Handler: f.Method}).Match(last.Entry)
+}

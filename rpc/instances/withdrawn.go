@@ -1,0 +1,109 @@
+package instances
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// A list that had an instance and has dropped it is evidence of its end. A list that has never had it is none, because
+// lists lag. This file distinguishes the two.
+
+// Removal has the entries that an operator has removed from a list of contacts at one time.
+type Removal struct {
+	At   time.Time
+	List *List
+}
+
+// noteWithdrawn decides what a complete list shows about the members that it lacks.
+func (t *Table) noteWithdrawn(now time.Time) {
+	// Only a record that returns shows that DNS answers with samples. Until a new node has seen that, it would take
+	// each record that its next sample lacks for dropped. The older nodes know better.
+	isSample, hasAll := false, true
+	for _, i := range t.byName {
+		if i.Member != nil && i.Member.TakesPart() {
+			isSample = isSample || (i.condition().SeesSamples && i.Member.Entry.ID != t.Roster.Self)
+			hasAll = hasAll && i.IsListed()
+		}
+	}
+	isSample = isSample && !t.List.IsSample
+	isReliable := !isSample && !t.List.IsSample && t.List.Failing == ""
+	for _, i := range t.byName {
+		m := i.Member
+		if m == nil || i.IsListed() {
+			continue
+		}
+		wasListed := i.condition().WasListed
+		if r := i.Record; r != nil {
+			// A machine boots again, and its sidecar stops before the list has it again. The list has dropped only
+			// the sidecar before it.
+			isNewer := r.WithdrawnAt.After(startOf(m)) || (wasListed && t.List.At.After(startOf(m)))
+			i.isWithdrawn = r.Withdrawn && isNewer && !isSample
+			t.NeedsNewerList = t.NeedsNewerList || (r.Withdrawn && wasListed && !isNewer && !m.TakesPart())
+			continue
+		}
+		// This node has started too late to see the entry, or has long forgotten it. So the member's own word counts.
+		// If the member is younger, this node's list may only be older than the member's.
+		hadTime := t.isOlder(m) || now.Sub(m.Since) >= protocol.RecentlyDown
+		isCovered := (m.Status == protocol.StatusDown && hasAll) || (i.condition().Leaves && t.List.IsWhole)
+		mayBeWithdrawn := wasListed && isReliable && hadTime && isCovered
+		i.isWithdrawn = mayBeWithdrawn && t.List.At.After(m.Since)
+		t.NeedsNewerList = t.NeedsNewerList || (mayBeWithdrawn && !i.isWithdrawn)
+	}
+}
+
+// unsampled returns a function that reports whether enough samples have lacked the address of an instance since its
+// sidecar ended. Its member stays as it is, so this cannot change a majority.
+func (t *Table) unsampled() func(*Instance) bool {
+	from := t.List.SampledFrom
+	if from.IsZero() {
+		return func(*Instance) bool { return false }
+	}
+	isSampled := map[*Instance]bool{}
+	for n := range t.List.Records {
+		if r := &t.List.Records[n]; !r.SeenAt.Before(from) {
+			isSampled[t.byKey[r.Key]] = true
+		}
+	}
+	// A node that started later has never seen the address. A source with all living members would have had it.
+	hasAll := !slices.ContainsFunc(t.all, func(i *Instance) bool { return i.Record == nil && i.Member.TakesPart() })
+	return func(i *Instance) bool {
+		wasListed := i.Record != nil || (hasAll && i.condition().WasListed)
+		return wasListed && i.Member.Since.Before(from) && !isSampled[i] && !i.IsListed()
+	}
+}
+
+// noteRetired finds the members that had ended when their contacts were removed, or whose end the roll has. Removing
+// the contact of a living member shows nothing about its later crash.
+func (t *Table) noteRetired(now time.Time) {
+	var ended []*protocol.Member
+	for _, m := range t.members {
+		i := t.byName[m.Entry.Name]
+		switch {
+		case m.TakesPart() || i.Member != m || i.IsListed():
+		case t.Roll.Ends[i.Name].retires(m.Entry):
+			i.isWithdrawn, i.isRetired = true, true
+			ended = append(ended, m)
+		case len(t.List.Removals) > 0 && (m.Status == protocol.StatusDown || i.mayServe(now)):
+			ended = append(ended, m)
+		}
+	}
+	for _, r := range t.List.Removals {
+		hadEnded := func(m *protocol.Member) bool { return !m.Since.After(r.At) }
+		if !slices.ContainsFunc(ended, hadEnded) {
+			continue
+		}
+		removed := Compare(now, t.Roster, r.List, &Roll{Recalled: t.Roll.Recalled}) // an entry can match in several ways
+		for _, m := range ended {
+			if i := t.byName[m.Entry.Name]; hadEnded(m) && removed.Named(i.Name).Record != nil {
+				i.isWithdrawn, i.isRetired = true, true
+				t.retired = append(t.retired, m)
+			}
+		}
+	}
+}
+
+// Retired returns the members that were down or had left when their contacts were removed. The caller must not change
+// the list.
+func (t *Table) Retired() []*protocol.Member { return t.retired }

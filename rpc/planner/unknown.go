@@ -1,0 +1,71 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
+)
+
+// A sidecar stalls while an instance is added. When it runs again, it starts the waiting calls before it has read the
+// news, and each node that it knows replies. Its own member list cannot show what it lacks. So each reply names the
+// member that its node has learned of last, and an instance that only its roll has.
+
+// unknownsMax limits the sidecars that a call keeps. One is enough to spoil its outcome.
+const unknownsMax = 16
+
+// unknowns has the sidecars that the table of a call lacks, by the prefixes of their IDs.
+type unknowns struct {
+	last     uint32   // Known.Newest of the last reply; most have the same
+	named    []uint32 // by replies
+	answered []uint32 // they have results all the same, because the overlay knew them a moment before the table
+}
+
+// Hear takes what a node that has replied knows. Its result has taken some time.
+func (c *Call) Hear(k protocol.Known, elapsed time.Duration) {
+	if c.Table == nil || c.Selector.IDs != nil {
+		return
+	}
+	// News needs a moment to reach all nodes, and a member that has joined since has not served throughout the call.
+	age := time.Duration(k.NewestAge) * time.Millisecond
+	if k.Newest != c.unknown.last && (age == 0 || age >= elapsed+restart.Notice) {
+		c.unknown.last = k.Newest
+		c.unknown.add(c.Table, k.Newest)
+	}
+	if k.Absent != 0 && !c.Table.List.HasAll() {
+		c.unknown.add(c.Table, k.Absent)
+	}
+}
+
+func (u *unknowns) add(table *instances.Table, prefix uint32) {
+	if prefix != 0 && len(u.named) < unknownsMax && !table.Knows(prefix) && !slices.Contains(u.named, prefix) {
+		u.named = append(u.named, prefix)
+	}
+}
+
+func (u *unknowns) noteResult(table *instances.Table, r *Result) {
+	if !r.Node.IsZero() && (r.HasSucceeded || !r.IsExtra) && !table.Knows(r.Node.Prefix()) {
+		u.answered = append(u.answered, r.Node.Prefix())
+	}
+}
+
+// Overlooked returns why a call that has all its results may have missed an instance that other nodes know, or an empty
+// string. present returns the newest table.
+func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string {
+	for _, prefix := range c.unknown.named {
+		if slices.Contains(c.unknown.answered, prefix) {
+			continue
+		}
+		table := present()
+		m := table.Find(prefix)
+		if m == nil {
+			return "a node that replied knows an instance that this node did not know when the call began; retry"
+		}
+		if i := table.Named(m.Entry.Name); table.MayServe(now, i.Name) && table.Matcher(now, &c.Selector)(i) {
+			return "this node did not know " + i.Name + " when the call began, although a node that replied did; retry"
+		}
+	}
+	return ""
+}

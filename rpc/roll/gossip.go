@@ -1,0 +1,133 @@
+package roll
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// The member list carries most of the roll. Neighbors exchange only the rest: the absent instances that a new node would
+// not learn of, and the ends that cancel them. So a healthy cluster sends nothing.
+
+// Message is a request to a neighbor, or its reply.
+type Message struct {
+	Lines []Line `json:"lines,omitempty"`
+	// WantsEnds asks for all ends. Otherwise they would vanish when each node has been replaced once, and a machine that
+	// was switched off meanwhile would bring back the instances of its old file.
+	WantsEnds bool `json:"wants_ends,omitzero"`
+}
+
+// Send is a Message for some neighbors.
+type Send struct {
+	To      []peer.ID
+	Message Message
+}
+
+// gossip is what a node still has to send.
+type gossip struct {
+	isGreeted map[peer.ID]bool // by neighbor
+	news      map[string]bool  // the names of the lines that the greeted neighbors lack
+	hasEnds   bool             // a neighbor has answered WantsEnds
+}
+
+func newGossip() gossip { return gossip{isGreeted: map[peer.ID]bool{}, news: map[string]bool{}} }
+
+// isUnshared reports whether the line is of an absent instance that another node's member list may not show. A node that
+// has never heard from a member that is down doubts that it has existed.
+func (l *line) isUnshared(roster *protocol.Roster) bool {
+	if l.recalled == nil {
+		return false
+	}
+	m := roster.Get(l.ID)
+	return l.matters || (m != nil && m.Status == protocol.StatusDown && l.last == m)
+}
+
+// Sends returns the messages for the present neighbors. Call it after Observe.
+func (k *Keeper) Sends(s *Situation, neighbors []peer.ID) (sends []Send) {
+	g, roster := &k.gossip, s.Table.Roster
+	// Before that, the node cannot know which of its saved lines the member list will show.
+	if !s.HasMembers {
+		return nil
+	}
+	var fresh, greeted []peer.ID
+	for _, id := range neighbors {
+		switch m := roster.Get(id); {
+		case k.isList || m == nil || !m.TakesPart() || protocol.IsPrevious(m.Entry):
+		case g.isGreeted[id]:
+			greeted = append(greeted, id)
+		default:
+			fresh = append(fresh, id)
+		}
+	}
+	isNews := func(l *line) bool { return g.news[l.Name] && (l.HasEnded || l.matters) }
+	if len(greeted) > 0 && len(g.news) > 0 {
+		sends = appendSend(sends, greeted, Message{Lines: k.selected(isNews)})
+	}
+	if len(fresh) > 0 {
+		isWanted := func(l *line) bool { return l.isUnshared(roster) || isNews(l) }
+		sends = appendSend(sends, fresh, Message{Lines: k.selected(isWanted)})
+	}
+	all := slices.Concat(greeted, fresh)
+	if len(all) > 0 && !g.hasEnds {
+		oldest := slices.MinFunc(all, func(a, b peer.ID) int {
+			return int(int64(roster.Get(a).Entry.Started) - int64(roster.Get(b).Entry.Started))
+		})
+		// A neighbor that has started with this node has seen no more ends than this one.
+		if g.hasEnds = k.started.Sub(time.UnixMilli(int64(roster.Get(oldest).Entry.Started))) < time.Minute; !g.hasEnds {
+			sends = appendSend(sends, []peer.ID{oldest}, Message{WantsEnds: true})
+		}
+	}
+	if len(all) > 0 || k.isList {
+		clear(g.news)
+	}
+	clear(g.isGreeted)
+	for _, id := range all {
+		g.isGreeted[id] = true
+	}
+	return sends
+}
+
+func appendSend(sends []Send, to []peer.ID, m Message) []Send {
+	if len(m.Lines) == 0 && !m.WantsEnds {
+		return sends
+	}
+	return append(sends, Send{To: to, Message: m})
+}
+
+// Failed notes that a neighbor has not answered, so it gets everything again.
+func (k *Keeper) Failed(id peer.ID, m Message) {
+	delete(k.gossip.isGreeted, id)
+	for _, l := range m.Lines {
+		k.gossip.news[l.Name] = k.gossip.news[l.Name] || l.HasEnded
+	}
+	maps.DeleteFunc(k.gossip.news, func(_ string, isNews bool) bool { return !isNews })
+}
+
+// Answered takes the reply of a neighbor to a message.
+func (k *Keeper) Answered(now time.Time, roster *protocol.Roster, asked, reply Message) {
+	k.gossip.hasEnds = k.gossip.hasEnds || asked.WantsEnds
+	k.Receive(now, roster, Message{Lines: reply.Lines})
+}
+
+// Receive takes the message of a neighbor, and returns the reply.
+func (k *Keeper) Receive(now time.Time, roster *protocol.Roster, m Message) (reply Message) {
+	for _, l := range m.Lines {
+		l.IsListed = false // lists differ between nodes
+		old := k.lines[l.Name]
+		switch {
+		case k.isList:
+		case old != nil && old.HasEnded && !l.HasEnded && old.replaces(&l):
+			reply.Lines = append(reply.Lines, old.Line)
+		case !l.HasEnded && shows(roster, l.ID), old != nil && old.Since.IsZero(): // this node sees for itself
+		case k.adopt(now, l) != nil && (!l.HasEnded || (old != nil && !old.HasEnded)):
+			k.gossip.news[l.Name] = true
+		}
+	}
+	if m.WantsEnds {
+		reply.Lines = k.selected(func(l *line) bool { return l.HasEnded })
+	}
+	return reply
+}

@@ -1,0 +1,84 @@
+package roll
+
+import (
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
+)
+
+// Line is what the roll records about one instance. Files and messages have it as JSON.
+type Line struct {
+	// These identify the last entry of its last sidecar.
+	ID          peer.ID `json:"id"`
+	Name        string  `json:"name"`
+	Started     uint64  `json:"started"`
+	Incarnation uint64  `json:"incarnation,omitzero"`
+	Version     uint64  `json:"version,omitzero"`
+
+	// Selectors and lists match these. An end has none of them.
+	Addrs          []string          `json:"addresses,omitempty"`
+	Zone           string            `json:"zone,omitempty"`
+	Tags           map[string]string `json:"tags,omitempty"`
+	Methods        []string          `json:"methods,omitempty"`
+	Groups         []string          `json:"groups,omitempty"`
+	OnlySubscribes bool              `json:"only_subscribes,omitzero"`
+
+	// Since is when the sidecar went away or the instance ended. It is zero while the sidecar lives.
+	Since time.Time `json:"since,omitzero"`
+	// SeenAt is when the sidecar was last known to live, if that was long before Since.
+	SeenAt time.Time `json:"seen_at,omitzero"`
+
+	HasLeft     bool `json:"left,omitzero"`      // its sidecar has stopped in order, so no partition hides it
+	IsListed    bool `json:"listed,omitzero"`    // the static list of the node that saves the line has it
+	HasEnded    bool `json:"ended,omitzero"`     // the line is an end
+	IsForgotten bool `json:"forgotten,omitzero"` // see instances.End
+}
+
+// lineOf returns the line of an instance that has not ended.
+func lineOf(last, witness *protocol.Member) Line {
+	e := last.Entry
+	l := Line{
+		ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: e.Incarnation, Version: e.Version,
+		Addrs: e.Addrs, Zone: e.Zone, Tags: protocol.TagMap(e.Tags), Methods: witness.Entry.Handlers,
+		Groups: witness.Entry.Groups, OnlySubscribes: protocol.ConditionOf(witness).OnlySubscribes,
+		HasLeft: last.Status == protocol.StatusLeft,
+	}
+	if !last.TakesPart() {
+		l.Since = last.Since
+	}
+	return l
+}
+
+// endOf returns the line of an instance that has ended with an entry.
+func endOf(now time.Time, e *protocol.Entry, isForgotten bool) Line {
+	return Line{
+		ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: e.Incarnation, Version: e.Version, Since: now,
+		HasEnded: true, IsForgotten: isForgotten,
+	}
+}
+
+// place returns where the line stands among those with its name.
+func (l *Line) place() instances.End {
+	return instances.End{Started: l.Started, Incarnation: l.Incarnation, Version: l.Version, IsForgotten: l.IsForgotten}
+}
+
+// replaces reports whether a line is newer than another one with its name. An end includes its own entry.
+func (l *Line) replaces(old *Line) bool {
+	order := l.place().Compare(old.place())
+	return order > 0 || (order == 0 && l.HasEnded && !old.HasEnded)
+}
+
+// member returns the sidecar of a line as if it had left, and had announced its return.
+func (l *Line) member() *protocol.Member {
+	return &protocol.Member{Status: protocol.StatusLeft, Since: l.Since, Entry: &protocol.Entry{
+		ID: l.ID, Name: l.Name, Started: l.Started, Incarnation: l.Incarnation, Version: l.Version, Left: true,
+		Addrs: l.Addrs, Zone: l.Zone, Tags: protocol.TagList(l.Tags),
+		Handlers: slices.Sorted(slices.Values(l.Methods)), Groups: slices.Sorted(slices.Values(l.Groups)),
+		Condition: protocol.Condition{
+			Version: 1, App: protocol.AppRuns, Return: protocol.ReturnPlain, Leaves: true, OnlySubscribes: l.OnlySubscribes,
+		},
+	}}
+}

@@ -1,0 +1,195 @@
+package roll
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
+)
+
+// forgetAfter is the default of the setting. The overlay applies the same time to the members that it knows.
+const forgetAfter = 24 * time.Hour
+
+// Situation is what a node knows at one time.
+type Situation struct {
+	Now   time.Time
+	Table *instances.Table // made with the present Keeper.Roll
+	// HasMembers means that the node has joined, or has found that it is alone.
+	HasMembers, HasMajority bool
+}
+
+// Observe brings the lines up to date. It takes time for each instance.
+func (k *Keeper) Observe(s *Situation) {
+	k.isList = s.Table.List.HasAll()
+	standings := slices.Collect(s.Table.Standings(s.Now))
+	// A sidecar that no application has reached depends on its predecessor. So does any other in its first seconds,
+	// because more applications may reconnect.
+	isNeeded, isPresent := map[string]bool{}, map[string]bool{}
+	for _, st := range standings {
+		if p := st.Predecessor; p != nil && (st.Witness == p || s.Now.Sub(k.started) < restart.Arrival) {
+			isNeeded[p.Entry.Name] = true
+		}
+	}
+	for _, l := range k.lines {
+		l.matters = false
+	}
+	for _, st := range standings {
+		isPresent[st.Last.Entry.Name] = true
+		if l := k.lines[st.Last.Entry.Name]; l != nil && l.recalled != nil && isNeeded[l.Name] {
+			l.matters = !shows(s.Table.Roster, l.ID) && (st.Witness == l.recalled || st.Last == l.recalled)
+		} else {
+			k.follow(s, st, isNeeded[st.Last.Entry.Name])
+		}
+	}
+	k.sweep(s, isPresent)
+}
+
+// follow updates the line of one instance.
+func (k *Keeper) follow(s *Situation, st instances.Standing, isNeeded bool) {
+	m, old := st.Last, k.lines[st.Last.Entry.Name]
+	hasEnded := st.HasEnded && !isNeeded
+	switch {
+	case k.isList && (hasEnded || (!m.TakesPart() && s.Now.Sub(m.Since) >= restart.Arrival)):
+		if old != nil {
+			k.remove(old.Name)
+		}
+	case st.Witness == nil && m.TakesPart():
+		// An application may just be registering, so the end of the earlier one must not include this sidecar.
+		if old != nil && !old.HasEnded {
+			k.put(endOf(s.Now, old.member().Entry, false))
+		}
+	case st.IsRetired:
+		k.retire(s.Now, m.Entry)
+	case hasEnded:
+		k.adopt(s.Now, endOf(s.Now, m.Entry, false))
+	case old != nil && old.recalled == m:
+		old.matters = true
+		k.followAbsent(s, old, st)
+	case old != nil && !m.TakesPart() && old.place().Compare(instances.EndOf(m.Entry)) > 0:
+	case old != nil && old.describes(st):
+		old.last, old.witness = m, st.Witness
+		if old.recalled != nil {
+			k.followAbsent(s, old, st)
+		}
+	case st.Witness != nil:
+		l := k.put(lineOf(m, st.Witness))
+		l.last, l.witness, l.IsListed = m, st.Witness, st.IsListed
+		if old != nil && old.isSaved && old.ID == l.ID && !m.TakesPart() {
+			l.isSaved, l.IsListed = true, old.IsListed || st.IsListed
+		}
+	}
+}
+
+// describes reports whether a line has all that is worth saving about an instance. Entries also change for other reasons.
+func (l *line) describes(st instances.Standing) bool {
+	if l.last == nil || st.Witness == nil {
+		return false
+	}
+	was, now := l.last.Entry, st.Last.Entry
+	isSame := was.ID == now.ID && l.last.TakesPart() == st.Last.TakesPart() && l.HasLeft == now.Left
+	// A node that has to refute its end gets a new incarnation, which the old end does not include.
+	isSame = isSame && was.Incarnation == now.Incarnation && (l.recalled != nil || l.IsListed == st.IsListed)
+	return isSame && slices.Equal(was.Tags, now.Tags) && slices.Equal(was.Addrs, now.Addrs) &&
+		slices.Equal(l.Methods, st.Witness.Entry.Handlers) && slices.Equal(l.Groups, st.Witness.Entry.Groups) &&
+		l.OnlySubscribes == protocol.ConditionOf(st.Witness).OnlySubscribes
+}
+
+// followAbsent looks for the evidence that the table cannot have, because it lies before the start of this process.
+func (k *Keeper) followAbsent(s *Situation, l *line, st instances.Standing) {
+	t := s.Table
+	// An operator stops a machine, removes it from the static list, and restarts the other sidecars. No process has seen
+	// the edit, but the saved line shows that the list had the machine. One that only restarts too is back by now.
+	wasRemoved := l.isSaved && l.IsListed && !st.IsListed && t.List.HasEntries() && s.HasMembers &&
+		s.Now.Sub(k.started) >= restart.Return
+	isUnknown := t.Roster.Get(l.ID) == nil
+	// A container gets a new name and address with each start, and keeps its folder.
+	isRenamedSelf := isUnknown && l.ID.String() == k.predecessor
+	// Without a majority, this node may be the one that is cut off.
+	hasExpired := isUnknown && !st.IsListed && s.Now.Sub(l.Since) >= cmp.Or(t.List.ForgetAfter, forgetAfter) &&
+		(l.HasLeft || s.HasMajority || t.List.ForgetAfter > 0)
+	switch {
+	case k.isList:
+	case wasRemoved, isRenamedSelf:
+		k.retire(s.Now, l.recalled.Entry)
+	case hasExpired, isUnknown && s.HasMembers && protocol.HasForgotten(t.Roster, cmp.Or(l.SeenAt, l.Since)):
+		k.put(endOf(s.Now, l.recalled.Entry, false))
+	case st.IsListed && !l.IsListed:
+		l.IsListed = true
+		k.changes++
+	}
+}
+
+// sweep handles the lines of the instances that the table does not have, and the old ends.
+func (k *Keeper) sweep(s *Situation, isPresent map[string]bool) {
+	var ends []*line
+	for name, l := range k.lines {
+		switch {
+		case l.HasEnded && s.Now.Sub(l.Since) < EndsFor:
+			ends = append(ends, l)
+		case l.HasEnded:
+			k.remove(name)
+		case isPresent[name]:
+		case k.isList && (l.recalled == nil || s.Now.Sub(k.started) >= restart.Arrival):
+			k.remove(name)
+		case l.recalled == nil: // it has left the member list between two observations, which is no end
+			absent := l.Line
+			absent.Since = s.Now
+			k.put(absent)
+		}
+	}
+	if len(ends) > LinesMax {
+		slices.SortFunc(ends, func(a, b *line) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name)) })
+		for _, l := range ends[:len(ends)-LinesMax] {
+			k.remove(l.Name)
+		}
+	}
+}
+
+// Witness is what a node names in its replies, so that a caller can find out that its view is old.
+type Witness struct {
+	Newest *protocol.Member // nil: none
+	Absent uint32
+	// IsDue means that a newer member will soon be old enough.
+	IsDue bool
+}
+
+// Witness returns the Witness after Observe. It omits members so new that a healthy caller may not have heard of them.
+func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
+	for _, m := range roster.Members {
+		switch {
+		case !m.TakesPart() || m.Doubtful || m.Second || m.Entry.ID == roster.Self:
+		case now.Sub(m.Since) < restart.Notice:
+			w.IsDue = true
+		case w.Newest == nil,
+			cmp.Or(m.Since.Compare(w.Newest.Since), cmp.Compare(m.Entry.Started, w.Newest.Entry.Started)) > 0:
+			w.Newest = m
+		}
+	}
+	for _, l := range k.lines {
+		if !k.isList && l.isUnshared(roster) && !l.isSelf(roster) {
+			w.Absent = max(w.Absent, l.ID.Prefix())
+		}
+	}
+	return w
+}
+
+// isSelf reports whether the line is that of an earlier sidecar of this node, which replies for it.
+func (l *line) isSelf(roster *protocol.Roster) bool {
+	self := roster.Get(roster.Self)
+	return self != nil && self.Entry.Name == l.Name
+}
+
+// Known returns the Witness for a reply.
+func (w *Witness) Known(now time.Time) protocol.Known {
+	known := protocol.Known{Absent: w.Absent}
+	if w.Newest != nil {
+		known.Newest = w.Newest.Entry.ID.Prefix()
+		if age := now.Sub(w.Newest.Since); age < time.Hour {
+			known.NewestAge = uint32(age.Milliseconds())
+		}
+	}
+	return known
+}
