@@ -66,6 +66,9 @@ type Calls struct {
 	wanted     wanted
 	dialed     peer.Map[time.Time] // targets that still have no link, and when this node first dialed them
 	treeUntil  time.Time           // calls can follow the tree of the last flood until then
+
+	present   []*protocol.Member // see presentOf
+	presentIn *protocol.Roster
 }
 
 // New returns the calls of a node.
