@@ -89,6 +89,17 @@ func (r *recoverer) FollowUps(report *rpc.Report) map[string]string {
 	return r.machine.FollowUps(time.Now(), callOf(report, table), table)
 }
 
+// MakesUpFor implements rpc.Reporter.
+func (r *recoverer) MakesUpFor(report *rpc.Report, leftOut []string) bool {
+	if report.Origin == recoveryOrigin {
+		return false
+	}
+	table := r.node.calls.Instances()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.MakesUpFor(time.Now(), callOf(report, table), table, leftOut)
+}
+
 // Slow implements rpc.Reporter.
 func (r *recoverer) Slow(report *rpc.Report) (ended func()) {
 	if report.Origin == recoveryOrigin {
@@ -112,6 +123,7 @@ func callOf(report *rpc.Report, table *instances.Table) *recovery.Call {
 		c.Request = &recovery.Request{Request: *report.Request, User: report.User, Timeout: report.Timeout}
 		c.Request.IsUnsent = report.IsUnsent
 	}
+	c.Results = make([]recovery.Result, 0, len(report.Results))
 	for _, result := range report.Results {
 		c.Results = append(c.Results, recovery.Result{
 			Name: result.Name, Executed: result.Executed == protocol.ExecutedYes.String(), IsRefused: isRefused(result),

@@ -13,21 +13,29 @@ import (
 
 // settleLeftOutLocked returns the instances that a call leaves out, when it has all other results. If a follow-up is
 // due for each, they get failed results instead, because `unknown` would cause a needless retry.
+//
+// After a large outage, these results would cost more than the call. So if a summary cannot name them all, one result
+// stands for them, and the others stay left out. That keeps the snapshot incomplete: a library that retries the failed
+// result must not take its reply for `all`.
 func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 	now := time.Now()
 	leftOut := c.plan.LeftOut(now, s.Instances)
 	if len(leftOut.Instances) == 0 || !c.plan.IsFollowed {
 		return leftOut
 	}
-	followUps := s.cfg.Reporter.FollowUps(c.newReport())
-	for _, r := range c.results {
-		delete(followUps, r.Name) // an excused result cannot be taken back
+	hasResult := func(r Result) bool { // it is excused, and cannot be taken back
+		_, isLeftOut := slices.BinarySearch(leftOut.Instances, r.Name)
+		return isLeftOut
 	}
-	if slices.ContainsFunc(leftOut.Instances, func(name string) bool { return followUps[name] == "" }) {
+	if slices.ContainsFunc(c.results, hasResult) || !s.cfg.Reporter.MakesUpFor(c.newReport(), leftOut.Instances) {
 		return leftOut
 	}
 	table := s.Instances()
-	for _, name := range leftOut.Instances {
+	shown := len(leftOut.Instances)
+	if shown > instances.LeftOutMax {
+		shown = 1
+	}
+	for _, name := range leftOut.Instances[:shown] {
 		v := protocol.CallVerdict{
 			Ref: c.ref, Name: name, Verdict: protocol.Down, Executed: protocol.ExecutedNo, Stage: protocol.StageNotSent,
 			Reason: instances.LeftOut{Instances: []string{name}}.Problem(c.needsForce), Elapsed: now.Sub(c.plan.Started),
@@ -38,7 +46,7 @@ func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 		}
 		s.resultLocked(&v, &planner.Judgment{State: instances.Serving})
 	}
-	leftOut.Instances = nil
+	leftOut.Instances = leftOut.Instances[shown:]
 	return leftOut
 }
 

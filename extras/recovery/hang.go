@@ -1,5 +1,7 @@
 package recovery
 
+import "slices"
+
 // An instance that hangs makes each call wait for its timeout, and so delays the next requests for the healthy ones.
 // Its requests are kept anyway. So calls leave it out, and only the repetitions go on trying it.
 
@@ -12,7 +14,7 @@ type silence struct {
 
 // noteSilence takes the results of a call whose misses are kept already.
 func (m *Machine) noteSilence(c *Call) {
-	if len(m.debts) == 0 {
+	if !m.hasSilence && !slices.ContainsFunc(c.Results, func(r Result) bool { return r.HasTimedOut }) {
 		return
 	}
 	hasResponded := map[string]bool{}
@@ -30,6 +32,7 @@ func (m *Machine) noteSilence(c *Call) {
 		case !hasTimedOut[d.Instance] || !isEvidence:
 		case known == nil:
 			d.silences[c.Method] = &silence{first: c.Request.digest()}
+			m.hasSilence = true
 		default:
 			known.isHanging = known.isHanging || known.first != c.Request.digest()
 		}
@@ -38,6 +41,9 @@ func (m *Machine) noteSilence(c *Call) {
 
 // Hanging returns the names of the instances that new calls of a method should leave out. It can be nil.
 func (m *Machine) Hanging(method string) (names map[string]bool) {
+	if !m.hasSilence { // each absent instance can have a debt
+		return nil
+	}
 	for _, d := range m.debts { // any order: the result is a set
 		s := d.silences[method]
 		if s == nil || !s.isHanging || !d.acceptsCalls() || !Repeats(d.instance.Member.Entry, method) {

@@ -43,6 +43,7 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 	if old == roster || (old != nil && roster.Revision < old.Revision) {
 		return
 	}
+	m.dropAudiences()
 	h.roster = roster
 	for before, after := range roster.Diff(old) {
 		m.hasNews = m.hasNews || m.dependsOn(cmp.Or(after, before))

@@ -105,9 +105,12 @@ type Machine struct {
 	queue    queue
 	overflow int
 
+	audiences []*audience // all of one table
+
 	debts        map[Key]*debt
 	ownHolds     []*ownHold       // with the unused ones; about as many as there have been debts at once
 	holds        map[string]*hold // of other processes, by their keys in the state
+	hasSilence   bool             // false: no debt has one
 	keptBytesMax int
 	stats        Stats
 
@@ -173,6 +176,7 @@ func (m *Machine) isMarked(key Key) bool {
 // Step compares the marks with the present instances. It begins the calls and the writes that are due.
 func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	m.MembersChanged(now, table.Roster, func() *instances.Table { return table })
+	m.addCounts()
 	if m.overflow > 0 {
 		out = append(out, Overflow{m.overflow})
 		m.overflow = 0
@@ -325,6 +329,7 @@ type Pending struct {
 // Pending returns the marks that this node shows, the oldest one first, and then its debts. The last Step has judged
 // them.
 func (m *Machine) Pending() (list []Pending) {
+	m.addCounts() // so that the numbers are current
 	for _, k := range m.sorted() {
 		if k.isShown && k.isOpen() {
 			shown := k.Mark

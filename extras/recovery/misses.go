@@ -47,8 +47,10 @@ func (m *Machine) CallEnded(now time.Time, c *Call, present *instances.Table) {
 	}
 	m.noteCall(now, c, present.Roster)
 	v := m.view(now, present)
+	a := m.audienceOf(now, c, present)
+	m.count(now, a)
 	var request *kept // the debts share it
-	for _, i := range slices.Concat(m.missedBy(now, c, present), m.ranTooEarly(now, c, present)) {
+	for _, i := range slices.Concat(m.missedBy(now, c, present, a), m.ranTooEarly(now, c, present)) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
 		if !isCovered {
 			continue
@@ -67,13 +69,20 @@ func (m *Machine) CallEnded(now time.Time, c *Call, present *instances.Table) {
 }
 
 // FollowUps returns what CallEnded would do about each instance that has missed a call, as NodeVerdict.follow_up.
+// It omits the absentees that have no result.
 func (m *Machine) FollowUps(now time.Time, c *Call, present *instances.Table) map[string]string {
 	if !m.Covers(now, present.Roster, c.Method) || !c.needsRecovery() {
 		return nil
 	}
 	followUps := map[string]string{}
 	v := m.view(now, present)
-	for _, i := range m.missedBy(now, c, present) {
+	a := m.audienceOf(now, c, present)
+	for _, r := range c.Results {
+		if a.isFollowed[r.Name] {
+			followUps[r.Name] = api.FollowUpRecovery
+		}
+	}
+	for _, i := range m.missedBy(now, c, present, a) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
 		standing := v.standing(&mark{Mark: missed, instance: i})
 		switch {
@@ -93,7 +102,7 @@ func (m *Machine) FollowUps(now time.Time, c *Call, present *instances.Table) ma
 func (m *Machine) CallIsSlow(now time.Time, ref uint64, c *Call, present *instances.Table) {
 	m.MembersChanged(now, present.Roster, func() *instances.Table { return present })
 	v := m.view(now, present)
-	for _, i := range m.missedBy(now, c, present) {
+	for _, i := range m.missedBy(now, c, present, m.audienceOf(now, c, present)) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
 		if !isCovered {
 			continue
@@ -125,16 +134,20 @@ func (c *Call) isForEndedProcess(name string, present *protocol.Roster) bool {
 }
 
 // missedBy returns the present instances that have not run a call, or may not have, sorted by their names in the call.
-func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (list []*instances.Instance) {
+// It omits the absentees.
+func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table, a *audience) (list []*instances.Instance) {
 	hasResult := make(map[string]bool, len(c.Results))
 	missed := map[string]*instances.Instance{}
 	for _, r := range c.Results {
 		hasResult[r.Name] = true
+		if _, isAbsentee := a.isFollowed[r.Name]; isAbsentee {
+			continue
+		}
 		if i := cmp.Or(c.Table.Named(r.Name), present.Named(r.Name)); i != nil && c.hasMissed(i, r) {
 			missed[r.Name] = i
 		}
 	}
-	for _, i := range m.leftOut(now, c, present, hasResult) {
+	for _, i := range m.leftOut(now, c, present, a.rest, hasResult) {
 		missed[i.Name] = i
 	}
 	// A repetition would run on the successor, which a call by node ID has not selected.
@@ -146,7 +159,7 @@ func (m *Machine) missedBy(now time.Time, c *Call, present *instances.Table) (li
 	}
 	v := m.view(now, present)
 	for _, name := range slices.Sorted(maps.Keys(missed)) {
-		if i := v.current(missed[name]); !v.isDeleted(i, !m.history.byName[name].isOutside) {
+		if i := v.current(missed[name]); !v.isGoneForGood(i) {
 			list = append(list, i)
 		}
 	}
@@ -209,7 +222,7 @@ func (m *Machine) markOf(
 
 // leftOut returns the instances without a result that the call would have selected if nothing had stopped or started.
 func (m *Machine) leftOut(
-	now time.Time, c *Call, present *instances.Table, hasResult map[string]bool,
+	now time.Time, c *Call, present *instances.Table, members []*protocol.Member, hasResult map[string]bool,
 ) (list []*instances.Instance) {
 	if c.IsCut {
 		list = slices.DeleteFunc(c.Table.Select(now, c.Selector), func(i *instances.Instance) bool {
@@ -219,11 +232,22 @@ func (m *Machine) leftOut(
 	if c.Selector.IDs != nil {
 		return list // each one that the caller has named has a result
 	}
+	isMeant := m.meantBy(now, c, present)
+	for _, member := range members {
+		if !hasResult[member.Entry.Name] && isMeant(member) {
+			list = append(list, present.Named(member.Entry.Name))
+		}
+	}
+	return list
+}
+
+// meantBy returns a function that reports whether a call was for a member, by its present or its recent methods.
+func (m *Machine) meantBy(now time.Time, c *Call, present *instances.Table) func(*protocol.Member) bool {
 	var matches func(*instances.Instance) bool // a healthy cluster does not need it
-	for _, member := range present.Roster.Members {
+	return func(member *protocol.Member) bool {
 		i := present.Named(member.Entry.Name)
-		if hasResult[i.Name] || i.Member != member || member.Unconfirmed {
-			continue
+		if i.Member != member || member.Unconfirmed {
+			return false
 		}
 		if matches == nil {
 			matches = present.Matcher(now, c.Selector)
@@ -235,14 +259,10 @@ func (m *Machine) leftOut(
 			guess.Handlers = []string{c.Method}
 			entries = append(entries, &guess)
 		}
-		isSelected := func(e *protocol.Entry) bool {
+		return slices.ContainsFunc(entries, func(e *protocol.Entry) bool {
 			then, was := *i, *member
 			then.Member, was.Entry = &was, e
 			return serves(e, c.Method) && matches(&then)
-		}
-		if slices.ContainsFunc(entries, isSelected) {
-			list = append(list, i)
-		}
+		})
 	}
-	return list
 }

@@ -80,7 +80,9 @@ func (m *Machine) watch() {
 			m.watched[k.Address] = true
 		}
 	}
+	m.hasSilence = false
 	for _, d := range m.debts { // any order: the result is a set
+		m.hasSilence = m.hasSilence || len(d.silences) > 0
 		m.watched[d.Instance] = true
 	}
 }

@@ -57,6 +57,9 @@ func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 		k = &mark{}
 	}
 	all, news := k.read(now, e, m.self.ID)
+	if k.isOpen() && !all.isOpen() {
+		m.dropAudiences()
+	}
 	switch {
 	case all.Instance == "": // it has expired
 		all.Key = k.Key
@@ -209,6 +212,7 @@ func (m *Machine) Written(key string, isRefused bool) {
 
 // Stop replaces the kept requests by marks. Each further Step writes all changes at once, and begins no call.
 func (m *Machine) Stop(now time.Time) {
+	m.dropAudiences()
 	m.isStopping = true
 	for _, d := range m.sortedDebts() {
 		m.giveUp(now, d, whyStopped)

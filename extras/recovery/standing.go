@@ -146,6 +146,11 @@ func (v *view) isDeleted(i *instances.Instance, wasPod bool) bool {
 	}
 }
 
+// isGoneForGood is isDeleted for an instance without a mark.
+func (v *view) isGoneForGood(i *instances.Instance) bool {
+	return i == nil || v.isDeleted(i, !v.history.byName[i.Name].isOutside)
+}
+
 // isRemoved reports whether a member has probably ended in a scale-in.
 func (v *view) isRemoved(i *instances.Instance) bool {
 	m := i.Member
