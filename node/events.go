@@ -32,7 +32,7 @@ func (n *Node) Handle(out protocol.Output) {
 	n.calls.Handle(out)
 	switch out := out.(type) {
 	case protocol.Fatal:
-		n.nameInUse.Store(out.IsNameInUse())
+		n.nameInUse.Store(out.IsNameInUse)
 	case protocol.MembersChanged:
 		n.recoverer.membersChanged()
 		for _, c := range out.Changes {

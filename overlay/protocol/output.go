@@ -1,7 +1,6 @@
 package protocol
 
 import (
-	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -253,16 +252,14 @@ type Gone struct{ Unconfirmed Unconfirmed }
 
 // Fatal reports that this process must end. Why has the reason for people: a short one, a
 // colon and the details.
-type Fatal struct{ Why string }
-
-const nameInUse = "node name in use"
-
-// IsNameInUse reports whether the reason is that of NameInUse.
-func (f Fatal) IsNameInUse() bool { return strings.HasPrefix(f.Why, nameInUse) }
+type Fatal struct {
+	Why         string
+	IsNameInUse bool // see NameInUse
+}
 
 // NameInUse is the reason of a Fatal at a new node if another node has its name.
 func NameInUse(by PeerInfo) string {
-	return nameInUse + ": the node at " + by.where() + " is called " + by.Name + "; choose a different name for this node, or stop the other one"
+	return "node name in use: the node at " + by.where() + " is called " + by.Name + "; choose a different name for this node, or stop the other one"
 }
 
 // Replaced is the reason of a Fatal at a node if a newer process has taken over its name.

@@ -124,7 +124,7 @@ func (d *Directory) returnAfter(now time.Time, down uint64, proof protocol.Proof
 	e := *d.self.entry
 	e.Incarnation, e.Version = down+1, 1
 	if e.Incarnation-e.Started > returnsMax {
-		d.stop("reported down too often: restart this node to get a new node ID", out)
+		d.stop(protocol.Fatal{Why: "reported down too often: restart this node to get a new node ID"}, out)
 		return false
 	}
 	d.self.down, d.self.downProof = down, proof
