@@ -15,8 +15,10 @@ import (
 // due for each, they get failed results instead, because `unknown` would cause a needless retry.
 //
 // After a large outage, these results would cost more than the call. So if a summary cannot name them all, one result
-// stands for them, and the others stay left out. That keeps the snapshot incomplete: a library that retries the failed
-// result must not take its reply for `all`.
+// stands for them, and the others stay left out.
+//
+// The results have no node ID, so no library retries them. A retry names its nodes, and such a call excuses a sidecar
+// that has left. The library would merge that excuse into its results, and report `all`.
 func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 	now := time.Now()
 	leftOut := c.plan.LeftOut(now, s.Instances)
@@ -41,7 +43,6 @@ func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 			Reason: instances.LeftOut{Instances: []string{name}}.Problem(c.needsForce), Elapsed: now.Sub(c.plan.Started),
 		}
 		if i := table.Named(name); i != nil && i.Member != nil {
-			v.Node = i.Member.Entry.ID
 			v.Verdict, _ = i.Absence(now)
 		}
 		s.resultLocked(&v, &planner.Judgment{State: instances.Serving})

@@ -1,15 +1,19 @@
 package scenarios
 
 import (
+	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/internal/term"
+	"github.com/starlingmesh/starling/internal/base/memnet"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 func TestACrashedNodeIsNamedUntilItIsForgotten(t *testing.T) {
@@ -126,5 +130,58 @@ func TestAWatchReportsOnlyTheOtherSideOfAPartitionAsDown(t *testing.T) {
 			watch.Want("down", n.Name, 1)
 			watch.Want("up", n.Name, 1)
 		}
+	})
+}
+
+func TestOneResultStandsForManyAbsentInstancesAndEachIsRecovered(t *testing.T) {
+	quick.SkipHeavy(t)
+	const absent = instances.LeftOutMax + 1
+	config := func(n *nodetest.Node) string {
+		if n.Name == "node-1" {
+			return hasGateway + recoversPurges
+		}
+		return recoversPurges
+	}
+	inCluster(t, nodetest.Options{Nodes: 1 + absent, ConfigOf: config}, func(t *testing.T, w world) {
+		c := &caches{world: w, hosts: map[string]*memnet.Host{}, requests: map[string]int{}}
+		caller := w.Node(1)
+		for _, n := range w.Nodes() {
+			c.start(n)
+		}
+		for _, n := range w.Except(caller) {
+			n.Stop()
+		}
+		w.Sleep(time.Minute)
+		for range 2 { // the second call finds the recoveries pending
+			status, body := c.send(caller, "PURGE /all/purge/page", "Host: localhost\n", "")
+			if status != http.StatusBadGateway || strings.Count(body, `"follow_up":"recovery"`) != 1 {
+				t.Errorf("got %d, %s", status, body)
+			}
+			wantWords(t, "the response", body, `"left_out_count":16`)
+		}
+
+		for _, n := range w.Except(caller) {
+			n.Start()
+		}
+		w.Sleep(time.Minute)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for _, n := range w.Except(caller) {
+			if c.requests["BAN "+n.Name] == 0 {
+				t.Errorf("%s got no flush", n.Name)
+			}
+		}
+	})
+}
+
+func TestARetryDoesNotExcuseAnInstanceThatAwaitsItsRecovery(t *testing.T) {
+	withCaches(t, func(t *testing.T, c *caches) {
+		c.Node(3).Stop()
+		c.Sleep(time.Minute)
+		r, err := c.Node(1).Client().Multicall(t.Context(), "purge", client.Payload{}, client.RetryIfNotExecuted())
+		if err != nil || r.Outcome != client.OutcomeSome || r.Failed()[0].FollowUp != "recovery" {
+			t.Errorf("got %v, %+v", err, r)
+		}
+		c.awaitOutput(c.Node(1), spread, "multicall purge --retry if-not-executed", term.Partial, "2 of 3 replied")
 	})
 }
