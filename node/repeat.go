@@ -123,12 +123,10 @@ func deliveryOf(request *recovery.Request, verdicts []*starlingv1.NodeVerdict) r
 
 // hasReply reports whether at least one worker has replied, so that the instance does not hang.
 func hasReply(v *starlingv1.NodeVerdict) bool {
-	return v.GetExecuted() == protocol.ExecutedYes.String() || rpc.HasPartlyReplied(v.GetReason())
+	return v.GetExecuted() == protocol.ExecutedYes.String() || v.GetCause() == protocol.CodePartlyReplied
 }
 
-func isRefusedVerdict(v *starlingv1.NodeVerdict) bool {
-	return isRefused(rpc.Result{Verdict: v.GetVerdict(), Reason: v.GetReason()})
-}
+func isRefusedVerdict(v *starlingv1.NodeVerdict) bool { return isRefused(v.GetCause()) }
 
 func (r *recoverer) stats() recovery.Stats {
 	r.mu.Lock()

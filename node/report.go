@@ -10,9 +10,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/api/permit"
 	"github.com/starlingmesh/starling/rpc/instances"
-	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // The recoverer is the rpc.Reporter of the node. This file translates the reports for package recovery and the log.
@@ -126,19 +124,18 @@ func callOf(report *rpc.Report, table *instances.Table) *recovery.Call {
 	c.Results = make([]recovery.Result, 0, len(report.Results))
 	for _, result := range report.Results {
 		c.Results = append(c.Results, recovery.Result{
-			Name: result.Name, Executed: result.Executed == protocol.ExecutedYes.String(), IsRefused: isRefused(result),
+			Name: result.Name, Executed: result.Executed == protocol.ExecutedYes.String(),
 			IsAgainst: report.IsRolling && isAgainst(result, table), HasTimedOut: hasTimedOut(result, c.Method, table),
 			HasSucceeded: result.HasSucceeded, IsUnavailable: result.IsUnavailable,
-			HasPartlyReplied: rpc.HasPartlyReplied(result.Reason),
+			IsRefused: isRefused(result.Cause), HasPartlyReplied: result.Cause == protocol.CodePartlyReplied,
 		})
 	}
 	return c
 }
 
 // isRefused reports whether the route or the access rules of an instance do not accept a request.
-func isRefused(r rpc.Result) bool {
-	isDenied := r.Verdict == protocol.Rejected.String() && permit.IsDenial(r.Reason)
-	return isDenied || forward.IsRefusal(&starlingv1.NodeVerdict{Verdict: r.Verdict, Reason: r.Reason})
+func isRefused(cause string) bool {
+	return cause == protocol.CodeDenied || cause == protocol.CodeRouteRefused
 }
 
 // hasTimedOut reports whether an application has not responded within the usual timeout of a method. A shorter one,

@@ -37,7 +37,13 @@ func TestRulesForNodesNeedAProvedCaller(t *testing.T) {
 		}
 		if !c.ok {
 			s.wantResult(id, protocol.Rejected, protocol.ExecutedNo)
+			if code := s.result(id).Code; code != protocol.CodeDenied {
+				t.Errorf("%+v: the code is %q", c, code)
+			}
 		}
+	}
+	if missed, _ := s.Missed(); len(missed) > 0 {
+		t.Errorf("a denied cast counts as missed: %v", missed)
 	}
 	for topic, want := range map[string]int{"pay": 0, "/pay": 0, "news": 1} {
 		s.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2), Seq: 1}, Body: protocol.CastBody{Method: topic}})
@@ -56,5 +62,21 @@ func TestRulesForNodesNeedAProvedCaller(t *testing.T) {
 	}
 	if f := s.done(a).GetFailure(); f.GetReason() != string(api.BadRequest) || !strings.Contains(f.GetMessage(), "set confirm to node or handler") {
 		t.Errorf("a broadcast that its receivers refuse: %v", f)
+	}
+}
+
+func TestAResultHasItsCauseWhicheverReleaseHasSentIt(t *testing.T) {
+	coded := notExecuted(protocol.Rejected, "any words")
+	coded.Code = protocol.CodeRouteRefused
+	worded := notExecuted(protocol.Rejected, "the route allows POST")
+	c := &call{order: &order{isForWorkers: true}}
+	for _, r := range []protocol.Result{coded, worded} {
+		joined := joinVerdict([]*starlingv1.NodeVerdict{newVerdict(r.Outcome, &r)})
+		for _, sent := range []protocol.Result{r, joined} {
+			got := c.verdictsOf(&protocol.CallVerdict{Verdict: sent.Outcome, Reason: sent.Reason, Result: sent}, nil)
+			if got[0].GetCause() != protocol.CodeRouteRefused {
+				t.Errorf("%q has become %v", r.Reason, got)
+			}
+		}
 	}
 }

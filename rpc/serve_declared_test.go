@@ -89,7 +89,7 @@ func TestOneResultStandsForAllWorkers(t *testing.T) {
 	}
 }
 
-func TestAReasonShowsWhetherSomeWorkersHaveReplied(t *testing.T) {
+func TestACauseShowsWhetherSomeWorkersHaveReplied(t *testing.T) {
 	late := gaveUp("busy (1 of 2)")
 	for _, c := range []struct {
 		results []protocol.Result
@@ -100,9 +100,10 @@ func TestAReasonShowsWhetherSomeWorkersHaveReplied(t *testing.T) {
 		{[]protocol.Result{late, late}, " (2 of 2 applications failed)", false},
 		{[]protocol.Result{late}, "", false},
 	} {
-		reason := mergeResults(c.results, 1000).Reason
-		if reason != late.Reason+c.ending || HasPartlyReplied(reason) != c.want {
-			t.Errorf("%q is read as %t, want the ending %q and %t", reason, HasPartlyReplied(reason), c.ending, c.want)
+		merged := mergeResults(c.results, 1000)
+		v := newVerdict(merged.Outcome, &merged)
+		if v.GetReason() != late.Reason+c.ending || (v.GetCause() == protocol.CodePartlyReplied) != c.want {
+			t.Errorf("got %v, want the ending %q and %t", v, c.ending, c.want)
 		}
 	}
 }

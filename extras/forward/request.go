@@ -26,17 +26,12 @@ const (
 	WatchKey = "http.watch"
 )
 
-// refusalPrefix begins the reason of each refusal. Callers of all releases recognize one by these words, so they must
-// never change.
-const refusalPrefix = "the route "
-
-// refusal returns the error for a request that a route does not accept. The text continues refusalPrefix.
-func refusal(format string, args ...any) error { return fmt.Errorf(refusalPrefix+format, args...) }
+// refusal returns the error for a request that a route does not accept. Callers of the previous release read its first
+// words.
+func refusal(format string, args ...any) error { return fmt.Errorf("the route "+format, args...) }
 
 // IsRefusal reports whether the route of a node did not accept the verb, the path or a header of the caller.
-func IsRefusal(v *starlingv1.NodeVerdict) bool {
-	return v.GetVerdict() == protocol.Rejected.String() && strings.HasPrefix(v.GetReason(), refusalPrefix)
-}
+func IsRefusal(v *starlingv1.NodeVerdict) bool { return v.GetCause() == protocol.CodeRouteRefused }
 
 // header is a header that the requests of a route can have. It is omitted if it has no value, unless it is configured.
 type header struct {

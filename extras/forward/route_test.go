@@ -52,8 +52,7 @@ func TestEachRefusalHasTheWordsThatReleasedCallersRead(t *testing.T) {
 		refuse(plain, VerbKey, "GET"), refuse(plain, PathKey, "/a"), refuse(plain, HeaderKey+"x-tag", "a\nb"),
 		refuse(site, PathKey, "a b"), refuse(site, PathKey, "/.."), tooLarge,
 	} {
-		v := &starlingv1.NodeVerdict{Verdict: "rejected", Reason: err.Error()}
-		if !IsRefusal(v) || !strings.HasPrefix(err.Error(), "the route ") {
+		if !strings.HasPrefix(err.Error(), "the route ") {
 			t.Errorf("no caller recognizes %q", err)
 		}
 	}

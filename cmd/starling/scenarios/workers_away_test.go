@@ -2,12 +2,12 @@ package scenarios
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/starlingmesh/starling/node/nodetest"
-	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/client"
 )
 
@@ -160,7 +160,8 @@ func TestAStuckWorkerKeepsNoPurgeFromItsSibling(t *testing.T) {
 			results, err := w.Node(1).Client().Multicall(t.Context(), "delete", client.Payload{})
 
 			check(t, err)
-			if failed := results.Failed(); len(failed) != 1 || !rpc.HasPartlyReplied(failed[0].Reason) {
+			failed := results.Failed()
+			if len(failed) != 1 || !strings.HasSuffix(failed[0].Reason, "(1 of 2 applications failed)") {
 				t.Errorf("the failures are %+v, want a timeout in which one worker has replied", failed)
 			}
 		})

@@ -40,18 +40,10 @@ type Denied struct {
 	remedy string
 }
 
-// Callers of all releases recognize a denial by these words in its text, so they must never change.
-const (
-	because  = "because of "
-	rulesKey = "api.rules"
-)
-
+// Error has the words "because of api.rules", which callers of the previous release read.
 func (d *Denied) Error() string {
-	return fmt.Sprintf("%s may not %s %s, %s%s; %s", d.Who, d.Action, d.Name, because, d.Rule, d.remedy)
+	return fmt.Sprintf("%s may not %s %s, because of %s; %s", d.Who, d.Action, d.Name, d.Rule, d.remedy)
 }
-
-// IsDenial reports whether the reason of a result, or the text of an error, is that of a Denied.
-func IsDenial(reason string) bool { return strings.Contains(reason, because+rulesKey) }
 
 // Policy has the rules of a sidecar. A nil Policy allows everything.
 type Policy struct {
@@ -185,7 +177,7 @@ func (p *Policy) find(name string, has func(Rule) bool) int {
 }
 
 func (p *Policy) deny(rule int, who, action, name, remedy string) *Denied {
-	d := &Denied{Who: who, Action: action, Name: name, Rule: fmt.Sprintf("%s[%d]", rulesKey, rule), remedy: remedy}
+	d := &Denied{Who: who, Action: action, Name: name, Rule: fmt.Sprintf("api.rules[%d]", rule), remedy: remedy}
 	p.audit(d)
 	return d
 }

@@ -70,12 +70,9 @@ func attempt(p *Policy, action, who, name string) *Denied {
 func TestEachDenialHasTheWordsThatReleasedCallersRead(t *testing.T) {
 	p := New([]Rule{{Name: "x", CallUIDs: []int{}, CallNodes: []string{"web"}}}, func(*Denied) {})
 	for _, d := range []*Denied{p.Call(1, "x"), p.CallFrom("batch", true, "x"), p.CallFrom("web", false, "x")} {
-		if !IsDenial(d.Error()) || !strings.Contains(d.Error(), "because of api.rules") {
+		if !strings.Contains(d.Error(), "because of api.rules") {
 			t.Errorf("no caller recognizes %q", d)
 		}
-	}
-	if IsDenial("the route allows POST") {
-		t.Error("another reason is a denial")
 	}
 }
 
