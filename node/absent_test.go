@@ -138,11 +138,12 @@ func (c *caches) recordOf(o outage, n int) protocol.Record {
 	e := &protocol.Entry{
 		ID: key.ID, Name: fmt.Sprintf("absent-%04d", n), Started: started, Incarnation: started, Left: o.hasLeft,
 		Addrs: []string{fmt.Sprintf("10.1.%d.%d:7827", n/250, 1+n%250)}, Handlers: like.Handlers, Groups: like.Groups,
-		VersionMin: wire.VersionMin, VersionMax: wire.VersionMax,
+		VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Condition: like.Condition,
 	}
 	r := protocol.Record{Entry: e, EndedFor: time.Hour}
 	if o.hasLeft {
-		e.Groups = slices.Sorted(slices.Values(append(slices.Clone(e.Groups), protocol.ReturnsGroup)))
+		e.Condition.Leaves = true
+		e.Condition.Return = protocol.ReturnForRecovery
 	} else {
 		down := &protocol.Tombstone{ID: e.ID, Name: e.Name, Started: started, Incarnation: started}
 		wire.Sign(down, key.Sign)
