@@ -58,7 +58,7 @@ func (e *endpoint) readTLS() (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read pinned_certificate_file: %w", err)
 		}
-		config.InsecureSkipVerify = true // the comparison replaces the checks of issuer, name and time
+		config.InsecureSkipVerify = true //nolint:gosec // the comparison replaces the checks of issuer, name and time
 		config.VerifyConnection = func(s tls.ConnectionState) error { return checkPin(pinned, s.PeerCertificates[0].Raw) }
 	}
 	return config, nil

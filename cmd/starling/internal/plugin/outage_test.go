@@ -95,7 +95,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		definition := fmt.Sprintf("metadata: {labels: {%s: starling}, annotations: {%s: now}}\nspec: %s",
 			clusterLabel, configAnnotation, carrying)
 		body = corev1.ConfigMapList{Items: []corev1.ConfigMap{
-			{ObjectMeta: metav1.ObjectMeta{Name: "starling"}, Data: map[string]string{"pod.yaml": definition}},
+			{Name: "starling", Data: map[string]string{"pod.yaml": definition}},
 		}}
 	case dir == "/api/v1/nodes/" && c.nodes[last] != "":
 		ready := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionStatus(c.nodes[last])}
