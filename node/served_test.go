@@ -6,38 +6,36 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/peer"
-	"github.com/starlingmesh/starling/rpc/instances"
+	"github.com/starlingmesh/starling/rpc/roll"
 )
 
 var servesM = servedFile{Format: servedFormat, Methods: []string{"m"}}
 
 func TestServedMethodsAreSavedBeforeTheStateFolderExists(t *testing.T) {
 	n := &Node{servedPath: filepath.Join(t.TempDir(), "new", "served")}
-	n.writeServed(servesM, nil)
+	n.writeServed(servesM)
 	if got := n.readServed().Methods; !slices.Equal(got, []string{"m"}) {
 		t.Errorf("got %v", got)
 	}
 }
 
+// Only a sidecar of 0.16.0 has written members.
 func TestTheNoteOfServingMembersExpiresAndTheMethodsDoNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &Node{servedPath: filepath.Join(t.TempDir(), "served")}
-		note := []instances.Former{{
-			ID: peer.ID{1}, Name: "b", Started: 1, Zone: "east", Tags: map[string]string{"k": "v"},
-			Methods: []string{"m"}, Groups: []string{"g"},
-		}}
-		n.writeServed(servesM, note)
+		saved := servesM
+		saved.Members, saved.LeftAt = []roll.Line{{ID: peer.ID{1}, Name: "b", Methods: []string{"m"}}}, time.Now()
+		n.writeServed(saved)
 
 		time.Sleep(restart.Arrival)
-		if got := n.readServed().Members; !reflect.DeepEqual(got, note) {
-			t.Errorf("got %v, want %v", got, note)
+		if got := n.readServed().Members; !reflect.DeepEqual(got, saved.Members) {
+			t.Errorf("got %v, want %v", got, saved.Members)
 		}
 
 		time.Sleep(time.Second)
@@ -47,9 +45,6 @@ func TestTheNoteOfServingMembersExpiresAndTheMethodsDoNot(t *testing.T) {
 
 func TestServedMethodsAreReadWithoutAUsableNote(t *testing.T) {
 	n := &Node{servedPath: filepath.Join(t.TempDir(), "served")}
-	n.writeServed(servesM, []instances.Former{{Name: strings.Repeat("x", missedBytesMax)}})
-	wantOnlyMethods(t, n)
-
 	// The first file has no members. The second one was written before the clock was set back.
 	for _, note := range []string{"", `,"members":[{"name":"b"}],"left_at":"2999-01-01T00:00:00Z"`} {
 		if err := os.WriteFile(n.servedPath, fmt.Appendf(nil, `{"format":1,"methods":["m"]%s}`, note), 0o600); err != nil {

@@ -240,7 +240,7 @@ func TestThePendingRecoveryOfADeploymentOrAScaleInIsANote(t *testing.T) {
 			w.list = &instances.List{Records: []instances.Record{record}}
 		}
 	}
-	announce := func(m *protocol.Member) { m.Entry.Groups = []string{ExecutorGroup, protocol.ReturnsGroup} }
+	announce := func(m *protocol.Member) { m.Entry.Groups = []string{ExecutorGroup, "starling.forward::returns"} }
 	for name, c := range map[string]struct {
 		change func(*world)
 		isNote bool

@@ -117,8 +117,8 @@ func unconfirmed(m *protocol.Member) { m.Unconfirmed = true }
 func draining(m *protocol.Member)    { m.Entry.Draining = true }
 func idle(m *protocol.Member)        { m.Entry.Handlers = nil }
 func caching(m *protocol.Member)     { m.Entry.Handlers = []string{"flush", "purge"} }
-func terminating(m *protocol.Member) { m.Entry.Tags = []protocol.Tag{{Key: instances.TerminatingTag}} }
-func leaving(m *protocol.Member)     { m.Entry.Tags = []protocol.Tag{{Key: instances.LeavingTag}} }
+func terminating(m *protocol.Member) { m.Entry.Tags = []protocol.Tag{{Key: "starling.terminating"}} }
+func leaving(m *protocol.Member)     { m.Entry.Tags = []protocol.Tag{{Key: "starling.leaving"}} }
 
 func unrepeating(m *protocol.Member) {
 	without(repeatingRoute)(m)
@@ -172,7 +172,7 @@ func withdrawn(r instances.Record) instances.Record {
 }
 
 func (s *solo) discover(records ...instances.Record) { s.list = &instances.List{Records: records} }
-func (s *solo) table() *instances.Table              { return instances.Compare(s.now, s.roster, s.list) }
+func (s *solo) table() *instances.Table              { return instances.Compare(s.now, s.roster, s.list, instances.NoRoll) }
 func (s *solo) member(name string) *protocol.Member  { return s.table().Named(name).Member }
 func (s *solo) pass(d time.Duration)                 { s.now = s.now.Add(d) }
 

@@ -9,7 +9,7 @@ import (
 )
 
 func TestTheStandingOfAMarkFollowsItsInstance(t *testing.T) {
-	willReturn := is("b", left, with(protocol.ReturnsGroup))
+	willReturn := is("b", left, with("starling.forward::returns"))
 	sampledOut := podOf("b")
 	sampledOut.Listed = false
 	vary(t, func(s *solo, event story) Standing {

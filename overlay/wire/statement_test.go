@@ -36,6 +36,8 @@ func TestTheSignatureIncludesEveryField(t *testing.T) {
 				f.SetBool(true)
 			case reflect.Slice:
 				f.Set(reflect.MakeSlice(f.Type(), 1, 1))
+			case reflect.Struct:
+				f.Field(0).SetUint(1)
 			default:
 				f.SetUint(1)
 			}

@@ -37,7 +37,7 @@ func listOfHosts(text string, required bool) *List {
 
 func tableOfHosts(l *List, others ...*protocol.Member) *Table {
 	self := alive(1, "a")
-	return Compare(now, &protocol.Roster{Self: self.Entry.ID, Members: append(members{self}, others...)}, l)
+	return Compare(now, &protocol.Roster{Self: self.Entry.ID, Members: append(members{self}, others...)}, l, NoRoll)
 }
 
 func TestAListedHostNameIsOneInstance(t *testing.T) {

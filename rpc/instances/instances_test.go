@@ -16,6 +16,11 @@ func addr(n int) string { return fmt.Sprintf("10.0.0.%d:7827", n) }
 
 func member(n int, name string, status protocol.Status, handlers ...string) *protocol.Member {
 	entry := &protocol.Entry{ID: peer.ID{byte(n)}, Name: name, Addrs: []string{addr(n)}, Handlers: handlers, Started: uint64(n)}
+	c := &entry.Condition
+	*c = protocol.Condition{Version: 1, Leaves: status == protocol.StatusLeft, WasListed: true}
+	if len(handlers) > 0 {
+		c.App = protocol.AppRuns
+	}
 	return &protocol.Member{Entry: entry, Status: status, Since: now.Add(-10 * time.Minute)}
 }
 
@@ -116,7 +121,7 @@ func TestACallSelectsEachInstanceOnce(t *testing.T) {
 		if c.selector.Require == "" {
 			c.selector.Require = RequireMembers
 		}
-		table := Compare(now, &protocol.Roster{Self: peer.ID{1}, Members: c.members}, &List{Records: c.records})
+		table := Compare(now, &protocol.Roster{Self: peer.ID{1}, Members: c.members}, &List{Records: c.records}, NoRoll)
 		var got []string
 		for _, i := range table.Select(now, &c.selector) {
 			if i.IsMissing(now) {
@@ -186,7 +191,7 @@ func TestAWorkloadOfEachValidNameHasItsPods(t *testing.T) {
 
 func TestOnlyTheFirstCallWaitsUntilTheInstanceShowsASignOfLife(t *testing.T) {
 	tableWith := func(r Record, m ...*protocol.Member) (*Table, *Instance) {
-		table := Compare(now, &protocol.Roster{Members: append(m, alive(1, "x"))}, &List{Records: []Record{r}})
+		table := Compare(now, &protocol.Roster{Members: append(m, alive(1, "x"))}, &List{Records: []Record{r}}, NoRoll)
 		return table, table.byKey[r.Key]
 	}
 	var waits Waits
@@ -226,7 +231,7 @@ func TestOnlyANewerListShowsThatAnEarlierMemberIsWithdrawn(t *testing.T) {
 		lost.Status = protocol.StatusDown
 		lost.Since = now
 		roster := &protocol.Roster{Self: self.Entry.ID, Members: []*protocol.Member{self, lost}}
-		table := Compare(now, roster, &List{Records: []Record{address(1)}, At: now.Add(c.listed)})
+		table := Compare(now, roster, &List{Records: []Record{address(1)}, At: now.Add(c.listed)}, NoRoll)
 		if got := table.Named("b").source(); got != c.want {
 			t.Errorf("%+v: it is %s", c, describe(got))
 		}
@@ -244,7 +249,7 @@ func BenchmarkSelectAllByName(b *testing.B) {
 				roster.Members = append(roster.Members, m)
 				s.IDs = append(s.IDs, m.Entry.ID)
 			}
-			table := Compare(now, roster, &List{})
+			table := Compare(now, roster, &List{}, NoRoll)
 			for b.Loop() {
 				table.Select(now, s)
 			}

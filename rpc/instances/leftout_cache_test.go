@@ -15,7 +15,7 @@ func TestACallDoesNotGetTheLeftOutMembersOfAnotherSelector(t *testing.T) {
 		Entry:  &protocol.Entry{ID: peer.ID{1}, Name: "down", Addrs: []string{"down:1"}},
 		Status: protocol.StatusDown, Since: at.Add(-time.Hour),
 	}
-	table := Compare(at, &protocol.Roster{Members: []*protocol.Member{down}}, &List{})
+	table := Compare(at, &protocol.Roster{Members: []*protocol.Member{down}}, &List{}, NoRoll)
 	for _, other := range []protocol.Selector{
 		{Handler: "purge"}, {Group: "caches"}, {Zone: "b"}, {Tags: []protocol.Tag{{Key: "role", Value: "cache"}}},
 	} {

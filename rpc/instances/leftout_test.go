@@ -28,7 +28,7 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 	m[4].Entry.Addrs = m[0].Entry.Addrs
 	m[5].Since = at.Add(time.Second - protocol.RecentlyDown)
 	m[39].Entry.Zone = "b"
-	table := Compare(at, roster, &List{})
+	table := Compare(at, roster, &List{}, NoRoll)
 	all := &Selector{}
 	zone := &Selector{Zone: "b"}
 	var cache LeftOutCache

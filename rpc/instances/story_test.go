@@ -42,6 +42,29 @@ func inGroup(group string, m *protocol.Member) *protocol.Member {
 	return m
 }
 
+func returning(m *protocol.Member) *protocol.Member {
+	m.Entry.Condition.Return = protocol.ReturnForRecovery
+	return m
+}
+
+func ended(m *protocol.Member) *protocol.Member {
+	m.Entry.Condition.App = protocol.AppGone
+	return m
+}
+
+func afterExit(m *protocol.Member) *protocol.Member {
+	m.Entry.Condition.App, m.Entry.Condition.Order = protocol.AppExited, protocol.OrderExit
+	return m
+}
+
+// judged returns the ruling on a failure in a table without other members.
+func judged(r Require, f Failure) Ruling { return tableWith(nil).Judge(now, r, f, tableWith(nil)) }
+
+func factsOf(f Failure) facts {
+	f.After = f.After.with(f.Node, f.Condition)
+	return tableWith(nil).factsOf(now, &f)
+}
+
 func advertising(m *protocol.Member, addrs ...string) *protocol.Member {
 	m.Entry.Addrs = addrs
 	return m

@@ -86,7 +86,7 @@ func TestACurrentListWithAllLivingMembersShowsThatACrashedOneWasWithdrawn(t *tes
 		"b has left":                 {members{stopped(2, "b")}, 0, false, false},
 	} {
 		roster := &protocol.Roster{Self: peer.ID{9}, Members: slices.Concat(c.others, members{alive(9, "a")})}
-		table := Compare(now, roster, &List{Records: records{address(9)}, At: ago(c.listAge)})
+		table := Compare(now, roster, &List{Records: records{address(9)}, At: ago(c.listAge)}, NoRoll)
 
 		expect(t, situation+", withdrawn", table.Named("b").source() == withdrawn, c.isWithdrawn)
 		expect(t, situation+", needs a newer list", table.NeedsNewerList, c.needsNewer)

@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/instances"
+	"github.com/starlingmesh/starling/rpc/roll"
 )
 
 const method, group = "m", "g"
@@ -24,10 +25,9 @@ type cluster struct {
 	processes []*process
 	list      instances.List
 	stops     instances.Stops
-	starts    instances.Starts
 	table     *instances.Table // nil after a change
 	lagging   *instances.Table // the caller still has this one, although the overlay knows more
-	former    []*protocol.Member
+	noted     []roll.Line
 }
 
 // process is a sidecar with its application.
@@ -64,7 +64,7 @@ func addressOf(name string) string { return strings.TrimRight(name, "2") + ":1" 
 func (w *cluster) join(name string, age time.Duration, serves bool) {
 	p := &process{}
 	if before := w.process(name); before != nil {
-		p.Inherited = instances.ServedAtStop(before.member.Entry)
+		p.IsAwaited = before.serves && !before.Condition().HasEnded()
 		before.isUnseen = false
 		w.change(before, func(m *protocol.Member) {
 			m.Superseded = true
@@ -99,11 +99,9 @@ func (w *cluster) publish(p *process) {
 		e := *m.Entry
 		e.Zone = p.zone
 		e.Draining = p.LooksDrained()
-		e.Groups = append(p.Groups(), p.groups...)
-		e.Tags = nil
-		for _, key := range p.Tags() {
-			e.Tags = append(e.Tags, protocol.Tag{Key: key, Value: "true"})
-		}
+		e.Groups = p.groups
+		p.Observe(p.serves, false)
+		e.Condition = p.Condition()
 		e.Handlers = nil
 		if p.serves {
 			e.Handlers = []string{method}
@@ -125,7 +123,6 @@ func (w *cluster) change(p *process, edit func(*protocol.Member)) {
 	w.table = nil
 	changes := []protocol.MemberChange{{Kind: protocol.ChangeUpdated, Member: p.member}}
 	w.stops.Note(w.now, w.roster(), changes)
-	w.starts.Note(w.now, changes)
 }
 
 func (w *cluster) roster() *protocol.Roster {
@@ -154,15 +151,15 @@ func (w *cluster) instances() *instances.Table {
 	if w.table == nil {
 		seen := w.roster()
 		seen.Members = slices.DeleteFunc(seen.Members, func(m *protocol.Member) bool { return w.byID(m.Entry.ID).isUnseen })
-		w.table = instances.Compare(w.now, seen, new(w.list), w.former...)
+		w.table = instances.Compare(w.now, seen, new(w.list), roll.New(w.now, "", w.noted, w.now).Roll())
 	}
 	return cmp.Or(w.lagging, w.table)
 }
 
 // respond returns the result of a process that a request is sent to.
 func (p *process) respond(isOwnCall bool) Result {
-	r := protocol.Result{Outcome: protocol.Rejected}
-	r.Reason, r.Code = p.Refusal(false, isOwnCall, true)
+	r, look := protocol.Result{Outcome: protocol.Rejected}, instances.NoLook
+	r.Reason, r.Code = p.Refusal(false, isOwnCall)
 	switch {
 	case p.member.Status == protocol.StatusLeft:
 		r = protocol.Result{Outcome: protocol.Left}
@@ -172,8 +169,8 @@ func (p *process) respond(isOwnCall bool) Result {
 	case !p.serves:
 		r.Outcome = protocol.NoHandler
 		r.Reason, r.Code = p.NoHandler(method, p.HasServed(), nil)
-		if slices.Contains(p.groups, instances.PortClosedGroup) {
-			r.Reason = protocol.WordsPortClosed + ": " + r.Reason
+		if p.Condition().PortClosed {
+			look = instances.SawClosed
 		}
 	case p.portClosed:
 		r = protocol.Result{Outcome: protocol.NoHandler, Code: protocol.CodePortClosed}
@@ -182,10 +179,10 @@ func (p *process) respond(isOwnCall bool) Result {
 	default:
 		r.Outcome = protocol.Replied
 	}
-	p.Amend(&r)
+	p.Explain(&r, look)
 	return Result{
-		Node: p.member.Entry.ID, Member: p.member, Name: p.member.Entry.Name, Verdict: r.Outcome.String(), Code: r.Code,
-		Reason: r.Reason, HasSucceeded: r.Outcome == protocol.Replied,
+		Node: p.member.Entry.ID, Name: p.member.Entry.Name, Verdict: r.Outcome.String(), Code: r.Code,
+		Condition: *r.Condition, HasSucceeded: r.Outcome == protocol.Replied,
 	}
 }
 
@@ -214,14 +211,12 @@ func (w *cluster) happen(event, name string) {
 	case "ahead":
 		w.join(name, -time.Minute, true)
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
-	case "saved":
-		w.stops.Saved = append(w.stops.Saved, name)
 	case "noted":
-		f := instances.Former{ID: peer.ID{0, byte(len(w.former) + 1)}, Name: name, Methods: []string{method}}
+		l := roll.Line{ID: peer.ID{0, byte(len(w.noted) + 1)}, Name: name, Methods: []string{method}, Since: w.now}
 		if p := w.process(name); p != nil {
-			f.ID = p.member.Entry.ID
+			l.ID = p.member.Entry.ID
 		}
-		w.former = append(w.former, f.LeftAt(w.now))
+		w.noted = append(w.noted, l)
 		w.table = nil
 	case "vanish":
 		for _, p := range w.processes {
@@ -262,12 +257,12 @@ func (w *cluster) happen(event, name string) {
 		w.setStatus(w.process(name), protocol.StatusLeft)
 	default:
 		p := w.process(name)
-		p.happen(event)
+		p.happen(event, w.now.Sub(time.UnixMilli(int64(p.member.Entry.Started))))
 		w.publish(p)
 	}
 }
 
-func (p *process) happen(event string) {
+func (p *process) happen(event string, age time.Duration) {
 	switch event {
 	case "serve":
 		p.serve()
@@ -281,12 +276,12 @@ func (p *process) happen(event string) {
 	case "terminate":
 		p.Terminate()
 	case "drain", "undrain":
-		p.Drain(event == "drain", p.serves)
+		p.Drain(event == "drain", age)
 	case "announce", "announce-recovery":
 		p.PlanReturn(event != "announce")
 		p.AnnounceReturn()
 	case "leaving":
-		p.Leave(p.serves)
+		p.Leave()
 	case "seen":
 		p.isUnseen = false
 	case "fail":
@@ -294,7 +289,7 @@ func (p *process) happen(event string) {
 	case "close-port":
 		p.portClosed = true
 	case "show-closed":
-		p.groups = append(p.groups, instances.PortClosedGroup)
+		p.ObservePort(true)
 	case "group":
 		p.groups = append(p.groups, group)
 	case "route-serving":

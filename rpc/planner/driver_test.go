@@ -95,7 +95,7 @@ func newDriver() *driver {
 
 func (d *driver) situation() *Situation {
 	return &Situation{
-		Now: d.now, Table: d.instances(), Stops: &d.stops, Starts: &d.starts, IsStopping: d.isStopping, HasQueue: d.hasQueue,
+		Now: d.now, Table: d.instances(), Stops: &d.stops, IsStopping: d.isStopping, HasQueue: d.hasQueue,
 		StopsSoon: d.processes[0].PlansReturn(), IsClosing: d.isClosing,
 	}
 }
@@ -234,7 +234,7 @@ func (d *driver) endRequest(r *running) {
 	p := d.byID(open.target.Entry.ID)
 	result := p.respond(p == d.processes[0] && !d.isClosing)
 	if open.verdict != "" {
-		result = Result{Node: result.Node, Member: open.target, Name: result.Name, Verdict: open.verdict}
+		result = Result{Node: result.Node, Name: result.Name, Verdict: open.verdict}
 	}
 	d.judge(r.story, result)
 	if p.hasWorkers && r.story.IsForAll {
@@ -259,7 +259,7 @@ func (d *driver) endRound(r *running) {
 		return
 	}
 	for _, v := range c.Missing(d.now) {
-		d.judge(c, Result{Node: v.Node, Name: v.Name, Verdict: v.Verdict.String(), Reason: v.Reason})
+		d.judge(c, Result{Node: v.Node, Name: v.Name, Verdict: v.Verdict.String()})
 	}
 	d.finish(c, false)
 }

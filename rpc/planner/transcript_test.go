@@ -47,7 +47,7 @@ func (d *driver) describeStart(c *story, start *protocol.StartCall) (r remarks) 
 // describeRound describes a round. "as all" means that relays can get the selector and its exclusions instead of IDs.
 func (d *driver) describeRound(c *story, round *Round) (r remarks) {
 	start := &round.Start
-	absent := slices.DeleteFunc(append(d.roster().Members, d.former...), func(m *protocol.Member) bool {
+	absent := slices.DeleteFunc(append(d.roster().Members, d.instances().Roll.Recalled...), func(m *protocol.Member) bool {
 		return !slices.Contains(start.Absent, m.Entry.ID)
 	})
 	r.addIf(!c.isSelected, "before Selected")

@@ -1,28 +1,25 @@
 package once
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Callers read the code, or the beginning of the reason.
-func TestARefusalStatesTheFateOfTheApplicationOnlyAtItsEnd(t *testing.T) {
-	for group, want := range map[string]string{
-		"starling.forward::ended":    "the node is leaving the cluster",
-		"starling.forward::exited":   "the node is leaving the cluster; its application has exited",
-		"starling.forward::returns":  "the node is leaving the cluster; its application still runs",
-		"starling.forward::restarts": "the node is leaving the cluster; its application still runs",
+func TestARefusalHasTheConditionAndItsWords(t *testing.T) {
+	for c, want := range map[protocol.Condition]string{
+		{App: protocol.AppGone}:   "the node is leaving the cluster",
+		{App: protocol.AppExited}: "the node is leaving the cluster; its application has exited",
 
-		"starling.forward::restarts starling.forward::ended": "the node is leaving the cluster",
+		{App: protocol.AppRuns, Return: protocol.ReturnPlain}: "the node is leaving the cluster; its application still runs",
+		{App: protocol.AppGone, Return: protocol.ReturnPlain}: "the node is leaving the cluster",
 	} {
-		self := &protocol.Entry{Groups: strings.Fields(group)}
+		c.Version, c.Leaves = 1, true
 
-		got := Rejected(Unwilling(self, true, true))
+		got, refuses := Refusal(&protocol.Entry{Condition: c}, true, true)
 
-		if got.Reason != want || got.Code != protocol.CodeLeaving {
-			t.Errorf("%s: want the code leaving and the reason %q, got %+v", group, want, got)
+		if !refuses || got.Reason != want || got.Code != protocol.CodeLeaving || *got.Condition != c {
+			t.Errorf("%+v: want the code leaving and the reason %q, got %+v", c, want, got)
 		}
 	}
 }
