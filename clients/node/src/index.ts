@@ -28,6 +28,7 @@ export {
   type Mirror,
   type MirrorOptions,
   type PutOptions,
+  type WriteOptions,
 } from './state.js';
 export {
   AppError,

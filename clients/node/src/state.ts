@@ -9,7 +9,7 @@ import { toPayload } from './session.js';
 import { warnOfUnknown } from './slips.js';
 import { ifUsable, type List, type Logger, type Payload, StarlingError, toList } from './types.js';
 import { changed } from './values.js';
-import { nothing, Occasion, onAbort, within } from './waiting.js';
+import { checkTimeout, nothing, Occasion, onAbort, within } from './waiting.js';
 
 /** A small value that a node shares with all others. */
 export class Entry<T = any> {
@@ -60,12 +60,17 @@ const FILL_MAX = 1000;
 
 const NOT_FILLED = 'the sidecar has not sent the entries yet';
 
-export interface AddOptions {
+export interface WriteOptions {
+  /** Milliseconds, as for a call. Without it, a write fails when the sidecar has been silent for five seconds. */
+  timeout?: number;
+}
+
+export interface AddOptions extends WriteOptions {
   /** Milliseconds. The counter expires on all nodes this time after the last addition with this option. */
   keep?: number;
 }
 
-export interface PutOptions {
+export interface PutOptions extends WriteOptions {
   /**
    * With "lww" (default), the last writer wins. With "siblings", values that were written at the same time all stay, until
    * an application replaces them.
@@ -98,10 +103,10 @@ export class Bucket<T = any> {
    * use hold().
    */
   async put(key: string, value?: T, options: PutOptions = {}): Promise<void> {
-    const { policy = 'lww', replaces, keep } = checked('put', options);
+    const { policy = 'lww', replaces, keep, timeout } = checked('put', options);
     const content = { value: encoded(value), context: replaces?.context ?? '' };
     const entry = { bucket: this.name, key, policy, keep: keep ? duration(keep) : '', ...content };
-    await this.#shown(await this.connection.ask('putEntry', entry));
+    await this.#shown(await this.connection.ask('putEntry', entry, timeout));
   }
 
   /**
@@ -148,7 +153,7 @@ export class Bucket<T = any> {
   add(key: string, number: bigint, options?: AddOptions): Promise<bigint>;
   add(key: string, number?: number, options?: AddOptions): Promise<number>;
   async add(key: string, number: number | bigint = 1, options: AddOptions = {}): Promise<number | bigint> {
-    const { keep } = checked('add', options);
+    const { keep, timeout } = checked('add', options);
     const add = BigInt(number);
     if (BigInt.asIntN(64, add) !== add) throw new RangeError(`cannot add ${number}; it must be below 2^63`);
     const remedy = 'a number from 2^53 can be rounded; pass a BigInt to add()';
@@ -156,7 +161,7 @@ export class Bucket<T = any> {
       changed('encoding', `adding ${number}`, remedy, message => new RangeError(message));
     }
     const request = { bucket: this.name, key, add, keep: keep ? duration(keep) : '' };
-    const { sum } = await this.#shown(await this.connection.ask('addToEntry', request));
+    const { sum } = await this.#shown(await this.connection.ask('addToEntry', request, timeout));
     if (typeof number === 'bigint') return sum;
     if (!Number.isSafeInteger(Number(sum))) {
       const tooLarge = (message: string) => new StarlingError('SUM_TOO_LARGE', message, 'yes');
@@ -166,11 +171,14 @@ export class Bucket<T = any> {
   }
 
   /** Deletes an entry that this app holds, or one that belongs to no node. An entry of another process stays. */
-  async delete(key: string): Promise<void> {
+  async delete(key: string, options: WriteOptions = {}): Promise<void> {
+    const timeout = options?.timeout; // JavaScript code can pass anything here, such as the index of Array.map
+    checkTimeout(timeout);
     const { held } = this.connection;
     const id = `${this.name}/${key}`;
     held.delete(id);
-    await this.#shown(await this.connection.askAgain('deleteEntry', { bucket: this.name, key }, () => !held.has(id)));
+    const request = { bucket: this.name, key };
+    await this.#shown(await this.connection.askAgain('deleteEntry', request, () => !held.has(id), timeout));
   }
 
   /** Returns the entries of all nodes, sorted by key. To read often, use mirror(). */

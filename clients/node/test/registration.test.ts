@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { Agent, Log, onGap, PATIENCE, until } from './helpers.js';
 
 const node = 'node-1';
@@ -86,6 +87,21 @@ test('a change without a sidecar takes effect later', async () => {
   );
   await Promise.all([app.subscribe('t', onGap, { onGap, timeout: Infinity }), agent.start()]);
   assert.equal((await app.call('m', 1, { node })).value, 1);
+});
+
+test('a write waits for the sidecar only until its timeout', async t => {
+  await using agent = await Agent.start();
+  const logger = new Log();
+  await using app = await agent.started({ logger });
+  await agent.kill();
+  await until(() => logger.text);
+  const bucket = app.bucket('limits');
+  const options = { timeout: 1 };
+  const writes = [bucket.put('ada', 1, options), bucket.add('ada', 1, options), bucket.delete('ada', options)];
+  const failures = Promise.all(writes.map(write => assert.rejects(write, { code: 'NO_SIDECAR', executed: 'no' })));
+  // Timers fire in the order of their times, however slow the machine is.
+  const later = setTimeout(2500, 'still waiting', { signal: t.signal, ref: false }).catch(() => '');
+  assert.notEqual(await Promise.race([failures, later]), 'still waiting');
 });
 
 test('after unsubscribe, waiting messages reach neither the old nor a new subscription', async () => {

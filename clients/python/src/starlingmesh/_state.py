@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 from ._calls import Ask, Plan, duration
 from ._engine import Engine
-from ._options import names_options
+from ._options import check_types, names_options
 from ._read import if_usable, payload
 from ._schema import message
 from ._types import Conflict, Conflicts, Entries, Entry, Error, Payload
@@ -14,7 +14,7 @@ from ._types import Conflict, Conflicts, Entries, Entry, Error, Payload
 Policy = Literal["lww", "siblings"]
 
 TIMEOUT = 5
-"""How many seconds a read or a write waits for the sidecar."""
+"""How many seconds a read or a write waits for the sidecar by default."""
 
 
 class Held:
@@ -45,10 +45,13 @@ class Held:
 
 
 @names_options
-def put(bucket: str, key: str, value: object, policy: str, replaces: Entry | None, keep: float) -> Plan[None]:
+def put(
+    bucket: str, key: str, value: object, policy: str, replaces: Entry | None, keep: float, timeout: float
+) -> Plan[None]:
+    check_types({"timeout": timeout})  # it is used later
     entry = message("PutEntryRequest")(bucket=bucket, key=key, value=_content(value), policy=policy, keep=_expiry(keep))
     entry.context = replaces.context if replaces else ""
-    yield Ask("put_entry", entry, TIMEOUT)
+    yield Ask("put_entry", entry, timeout)
 
 
 def hold(engine: Engine, bucket: str, key: str, value: object) -> Plan[None]:
@@ -62,9 +65,10 @@ def hold(engine: Engine, bucket: str, key: str, value: object) -> Plan[None]:
 
 
 @names_options
-def add(bucket: str, key: str, number: int, keep: float) -> Plan[int]:
+def add(bucket: str, key: str, number: int, keep: float, timeout: float) -> Plan[int]:
+    check_types({"timeout": timeout})  # it is used later
     request = message("AddToEntryRequest")(bucket=bucket, key=key, add=number, keep=_expiry(keep))
-    done = yield Ask("add_to_entry", request, TIMEOUT)
+    done = yield Ask("add_to_entry", request, timeout)
     return int(done.add_to_entry.sum)
 
 
@@ -78,10 +82,11 @@ def _expiry(keep: float) -> str:
 
 
 @names_options
-def delete(engine: Engine, bucket: str, key: str) -> Plan[None]:
+def delete(engine: Engine, bucket: str, key: str, timeout: float) -> Plan[None]:
+    check_types({"timeout": timeout})  # before the key is released
     with engine.lock:
         engine.held.pop((bucket, key), None)
-    yield from _repeated("delete_entry", message("DeleteEntryRequest")(bucket=bucket, key=key))
+    yield from _repeated("delete_entry", message("DeleteEntryRequest")(bucket=bucket, key=key), timeout)
 
 
 @names_options
@@ -109,9 +114,9 @@ def conflicts(bucket: str) -> Plan[Conflicts]:
     return if_usable(found, found.incomplete)
 
 
-def _repeated(kind: str, request: Any) -> Plan[Any]:
+def _repeated(kind: str, request: Any, timeout: float = TIMEOUT) -> Plan[Any]:
     """Make a call that can run twice, and repeat it if the connection is lost."""
-    deadline = time.monotonic() + TIMEOUT
+    deadline = time.monotonic() + timeout
     while True:
         try:
             return (yield Ask(kind, request, deadline - time.monotonic()))
