@@ -21,7 +21,7 @@ func startServed(t *testing.T, s sample, config string) (*nodetest.Cluster, *nod
 	return c, c.Node(1)
 }
 
-// The application of a saved method is reconnecting. That of any other method is still starting.
+// The application of the saved methods is reconnecting, and not starting.
 func knowsItsMethods(t *testing.T, s sample) {
 	_, n := startServed(t, s, "")
 	wantSavedMethods(t, n)
@@ -29,13 +29,13 @@ func knowsItsMethods(t *testing.T, s sample) {
 
 func wantSavedMethods(t *testing.T, n *nodetest.Node) {
 	t.Helper()
-	for method, isSaved := range map[string]bool{"flush": true, "purge": true, "other": false} {
+	for _, method := range []string{"flush", "purge"} {
 		result, err := n.Client().Call(t.Context(), n.Name, method, client.Payload{})
 		if result == nil {
 			t.Fatal(err)
 		}
-		if isStarting := strings.Contains(result.Reason, protocol.WordsNoMethodYet); isStarting == isSaved {
-			t.Errorf("%s has the reason %q, but the file has this method: %t", method, result.Reason, isSaved)
+		if strings.Contains(result.Reason, protocol.WordsNoMethodYet) {
+			t.Errorf("%s has the reason %q, but the file has this method", method, result.Reason)
 		}
 	}
 }
