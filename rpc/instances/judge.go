@@ -137,7 +137,8 @@ func (t *Table) resultOf(now time.Time, f *Failure, code string) facts {
 func (t *Table) absenceOf(f *Failure, code string) facts {
 	c := f.Condition
 	lacksMethod := code == protocol.CodeNeverServed && c.Serves()
-	isFirstStart := (c.App == protocol.AppUnseen || c.OnlySubscribes) && !t.wasServed(f)
+	isFirstStart := code == protocol.CodeNeverServed && (c.App == protocol.AppUnseen || c.OnlySubscribes) &&
+		!t.wasServed(f)
 	switch {
 	case c.PortClosed:
 		return portClosed

@@ -94,7 +94,8 @@ func (t *Table) noteRetired(now time.Time) {
 		if !slices.ContainsFunc(ended, hadEnded) {
 			continue
 		}
-		removed := Compare(now, t.Roster, r.List, &Roll{Recalled: t.Roll.Recalled}) // an entry can match in several ways
+		entries := &List{Records: r.List.Records, Hosts: r.List.Hosts, OnlyContacts: true}
+		removed := Compare(now, t.Roster, entries, &Roll{Recalled: t.Roll.Recalled}) // an entry can match in several ways
 		for _, m := range ended {
 			if i := t.byName[m.Entry.Name]; hadEnded(m) && removed.Named(i.Name).Record != nil {
 				i.isWithdrawn, i.isRetired = true, true

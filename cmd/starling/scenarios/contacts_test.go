@@ -13,7 +13,6 @@ import (
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/config"
 	"github.com/starlingmesh/starling/node/nodetest"
-	"github.com/starlingmesh/starling/rpc/client"
 	"github.com/starlingmesh/starling/strategies/static"
 )
 
@@ -69,7 +68,7 @@ func TestAContactThatHasNeverRunFailsCallsUnlessTheContactsAreSeeds(t *testing.T
 		"expected": {contactList{numbers: []int{1, 2, 9}}, "some", "contacts expected"},
 		"complete": {contactList{[]int{1, 2, 9}, ", complete: true"}, "some", "contacts complete"},
 		"explicit": {contactList{[]int{1, 2, 9}, ", complete: false"}, "all", "contacts seeds: complete is false"},
-		"another":  {contactList{numbers: []int{1, 9}}, "all", "contacts seeds: node-2 serves and is not a contact"},
+		"another":  {contactList{numbers: []int{1, 9}}, "some", "contacts expected"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, c.list.options(2), func(_ *testing.T, w world) {
@@ -79,46 +78,6 @@ func TestAContactThatHasNeverRunFailsCallsUnlessTheContactsAreSeeds(t *testing.T
 			})
 		})
 	}
-}
-
-func TestContactsAreSeedsUntilAMemberServes(t *testing.T) {
-	o := (&contactList{numbers: []int{1, 2, 9}}).options(3)
-	o.NoApps = true
-	inCluster(t, o, func(_ *testing.T, w world) {
-		w.expectStatus(w.Node(1), "contacts seeds: no member has served a method")
-
-		// node-3 is not a contact, but it only calls.
-		app := w.Node(2).Connect(client.Options{})
-		app.ServeDefaults()
-		w.Sleep(spread)
-		w.expectStatus(w.Node(1), "contacts expected")
-
-		app.Kill()
-		w.Sleep(spread)
-		w.expectStatus(w.Node(1), "contacts expected")
-	})
-}
-
-func TestContactsStaySeedsWhileTheOtherMemberRestarts(t *testing.T) {
-	inCluster(t, (&contactList{numbers: []int{1, 9}}).options(2), func(_ *testing.T, w world) {
-		staySeeds := func() {
-			for range 20 {
-				w.expectStatus(w.Node(1), "contacts seeds")
-				w.Sleep(50 * time.Millisecond)
-			}
-		}
-		w.Node(2).Stop()
-		staySeeds()
-		w.Node(2).Start()
-		staySeeds()
-		w.Sleep(10 * time.Second)
-		w.Node(2).App().Kill()
-		staySeeds()
-
-		w.Node(2).Kill()
-		w.Sleep(hangIsDown)
-		w.expectStatus(w.Node(1), "contacts expected")
-	})
 }
 
 func TestRemovingTheContactOfAnEndedMemberRepairsCallsForGood(t *testing.T) {
