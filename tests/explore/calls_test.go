@@ -61,6 +61,7 @@ func (w *world) callFrom(m *machine) *call {
 		c.results = results
 		c.err = err
 		c.ended = w.record()
+		w.noteMeetings(c)
 		w.trace("  call %s of %s, after %v: %v", c.payload, m.name, c.ended.at.Sub(c.began.at), c)
 	})
 	return c

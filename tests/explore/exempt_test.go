@@ -28,7 +28,7 @@ const (
 	// shows that. In the twin, it stays off, and DNS is the only one that can retire it.
 	dropped kind = "dropped"
 	// One of these held at the start of the call, but news of the machine's sidecar was on its way. Each design has
-	// such a window. Its length is an allowance, contactTime: only the first round trip is beyond any design.
+	// such a window. Its length is an allowance: contactTime, and after an outage retryTime.
 	joining kind = "joining"
 )
 
@@ -200,9 +200,14 @@ func (w *world) isDropped(m *machine, from, to time.Time) bool {
 	return first >= 0 && slices.ContainsFunc(moments[first:], func(at *moment) bool { return !has(at) })
 }
 
-// isJoining reports whether a perfect caller hears from the sidecar of a machine just after the start of a call.
+// isJoining reports whether a perfect caller hears from the sidecar of a machine just after the start of a call, or at
+// that sidecar's next attempt to connect.
 func (w *world) isJoining(c *call, m *machine) bool {
-	return c.began.machines[m.id].runs() && w.sometime(c.began.at, c.began.at.Add(contactTime), func(at *moment) bool {
+	f, caller := &c.began.machines[m.id], &c.began.machines[c.from]
+	if f.reaches(caller) && slices.Contains(f.contacts, caller.ip) {
+		return true
+	}
+	return f.runs() && w.sometime(c.began.at, c.began.at.Add(contactTime), func(at *moment) bool {
 		if c.from >= len(at.machines) {
 			return false
 		}

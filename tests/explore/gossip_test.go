@@ -43,7 +43,18 @@ func (s *source) gossip(sidecar discovery.Sidecar) discovery.Source {
 	g := &session{source: s, self: s.starting}
 	g.members = map[netip.Addr]member{g.self.ip: {sidecar: g.self.sidecar, nodeID: sidecar.ID}}
 	s.sessions = append(s.sessions, g)
-	return discovery.Source{Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, Leave: g.leave}
+	return discovery.Source{
+		Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, Leave: g.leave, FellowSeeds: g.fellowSeeds,
+	}
+}
+
+func (g *session) fellowSeeds() (seeds []string) {
+	for _, ip := range g.self.contacts {
+		if ip != g.self.ip {
+			seeds = append(seeds, (&facts{ip: ip}).address())
+		}
+	}
+	return seeds
 }
 
 // current returns the facts of the session's machine, or nil if the session has ended. The caller holds the lock.

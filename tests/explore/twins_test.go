@@ -22,7 +22,8 @@ var allTwins = []twins{
 	},
 	{
 		"a sidecar is killed before its application has served", unannounced, "seeds agent 3 1 8s seldom",
-		"add new 2s, side-kill new 2m", "add new 2s, side-kill new 0s, app-kill new 2m",
+		"add new 2s, side-kill new 1s, shutdown 0+1+2 1s, boot 0+1+2 30s",
+		"add new 2s, side-kill new 0s, app-kill new 1s, shutdown 0+1+2 1s, boot 0+1+2 30s",
 	},
 	{
 		"all disks that knew a machine are lost", unheard, "seeds agent 4 1 0s seldom",
@@ -53,6 +54,10 @@ var allTwins = []twins{
 		"power-off 2 1m20s, cut 2 0s, boot 2 2s", "power-off 2 1m22s",
 	},
 	{"a machine joins", joining, "seeds agent 3 1 0s seldom", "add new 100us", ""},
+	{
+		"a cut ends between two attempts to connect", joining, "seeds agent 3 1 0s often",
+		"shutdown 2 1s, cut 2 0s, boot 2 40s, heal 2 2s", "shutdown 2 43s",
+	},
 	{
 		"an application registers", joining, "seeds agent 3 1 0s seldom select-group",
 		"app-stop 2 6s, app-start 2 100us", "app-stop 2 6s",

@@ -1,0 +1,87 @@
+package explore
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+)
+
+const (
+	// contactTime is the time that two sidecars get to connect and to exchange their news.
+	contactTime = time.Second
+	// retryMax is the longest time between two attempts at a silent address: the manual's minute, with some jitter.
+	retryMax = 75 * time.Second
+)
+
+// A contact is the way between the sidecars of two machines.
+type contact struct {
+	since     time.Time // when it opened or closed
+	isOpen    bool
+	settlesAt time.Time // by then, the sidecars have found each other and exchanged their news
+}
+
+// contactOf returns the contact of two machines, or nil if it is closed. a is the younger one.
+func (w *world) contactOf(a, b *machine) *contact {
+	pair := [2]int{a.id, b.id}
+	if w.contacts[pair] == nil {
+		w.contacts[pair] = &contact{since: time.Now()}
+	}
+	c := w.contacts[pair]
+	isOpen := a.reaches(&b.facts) && (c.isOpen || w.hasAddress(a, b) || w.hasAddress(b, a))
+	if isOpen != c.isOpen {
+		wait := contactTime + min(w.retryTime(a, b, c.since), w.retryTime(b, a, c.since))
+		*c = contact{since: time.Now(), isOpen: isOpen, settlesAt: time.Now().Add(wait)}
+		if isOpen {
+			w.after(wait, func() { w.record() })
+		}
+	}
+	if !isOpen {
+		return nil
+	}
+	if time.Since(c.since) > 0 {
+		a.hasMet = true
+		b.hasMet = true
+	}
+	return c
+}
+
+// retryTime returns how long a sidecar can take for its next attempt at an address that has been silent since some
+// time. Nothing tells it that a cut has ended or that the other one has started, and it must not dial dead addresses
+// all the time. So it may back off, and wait about as long as it has failed. Its first attempt is immediate.
+func (w *world) retryTime(m, to *machine, silentSince time.Time) time.Duration {
+	n, isHeard := m.heard[to.id]
+	if !slices.Contains(m.contacts, to.ip) && (!isHeard || n.end != "") {
+		return retryMax
+	}
+	failedFor := min(time.Since(silentSince), time.Since(m.startedAt))
+	if failedFor == 0 {
+		return 0
+	}
+	return min(failedFor*5/4+time.Second, retryMax)
+}
+
+// noteMeetings ends the backoff between a caller and the machines that ran its call, because these have connected.
+func (w *world) noteMeetings(c *call) {
+	soon := time.Now().Add(contactTime)
+	for _, m := range w.all {
+		met := w.contacts[[2]int{max(m.id, c.from), min(m.id, c.from)}]
+		if met != nil && met.isOpen && met.since.Before(c.began.at) && met.settlesAt.After(soon) && m.runsOf(c) > 0 {
+			met.settlesAt = soon
+			w.after(contactTime, func() { w.record() })
+		}
+	}
+}
+
+func (w *world) hasAddress(m, of *machine) bool {
+	return slices.Contains(m.contacts, of.ip) || w.hasNewsFrom(m.heard, of.ip)
+}
+
+// hasNewsFrom reports whether a view has any machine with an address.
+func (w *world) hasNewsFrom(v view, ip netip.Addr) bool {
+	for id := range v {
+		if w.all[id].ip == ip {
+			return true
+		}
+	}
+	return false
+}
