@@ -2,6 +2,8 @@ package stored
 
 import (
 	"fmt"
+	"net/netip"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -83,4 +85,41 @@ func keepsItsAuthority(t *testing.T, s sample) {
 	c.Key = key
 	c.StartAll()
 	c.Await("the cluster has formed", time.Minute, func() error { return c.Complete(2) })
+}
+
+func wantMajority(t *testing.T, c *nodetest.Cluster) {
+	t.Helper()
+	c.Await("node-1 has a majority", 5*time.Minute, func() error {
+		if status, err := c.Node(1).Client().Status(t.Context()); !status.GetMajority() {
+			return fmt.Errorf("there is no majority: %q, %w", status.GetNoMajorityReason(), err)
+		}
+		return nil
+	})
+}
+
+// The node had left, so the two members in its file do not count against a cluster of two new ones.
+func countsAsNew(t *testing.T, s sample) {
+	c := nodetest.New(t, nodetest.Options{Nodes: 1, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
+		list := n.WriteFile("nodes", "10.0.0.1:7827\n10.0.0.9:7827\n")
+		return fmt.Sprintf("discovery: {sources: [{kind: file, path: %q, complete: true}]}", list)
+	}})
+	s.copyTo(c.Node(1), "members")
+	c.Node(1).Start()
+	c.AddAt("new", netip.MustParseAddr("10.0.0.9")).Start()
+	wantMajority(t, c)
+}
+
+// The node reaches only two of five seeds, so the next file must show too that an operator has allowed that.
+func needsNoSeeds(t *testing.T, s sample) {
+	c := nodetest.New(t, nodetest.Options{Nodes: 5, NoApps: true})
+	s.copyTo(c.Node(1), "members")
+	c.Node(1).Start()
+	c.Node(2).Start()
+	wantMajority(t, c)
+
+	c.Sleep(time.Minute)
+	text, err := os.ReadFile(c.Node(1).MembersFile())
+	check(t, err)
+	wantPart(t, "the next file", string(text), `"name":"node-2"`)
+	wantPart(t, "the next file", string(text), `"forced":true`)
 }

@@ -31,6 +31,12 @@ var tests = map[string]func(*testing.T, sample){
 	"served-node":       knowsItsPredecessor,
 	"served-port":       trustsThePort,
 	"served-outlasting": awaitsTheApplication,
+	"served-addresses":  passesOnTheAddresses,
+	"served-recover":    knowsTheNamedRecovery,
+	"state-revived":     knowsTheRevivedCount,
+	"state-group":       hasTheEntriesOfItsGroup,
+	"members-left":      countsAsNew,
+	"members-forced":    needsNoSeeds,
 }
 
 func TestEachSampleOpensWhole(t *testing.T) {
@@ -69,7 +75,7 @@ func readTimes(t *testing.T) map[string]time.Time {
 	t.Helper()
 	text, err := os.ReadFile("testdata/README.md")
 	check(t, err)
-	rows := regexp.MustCompile("(?m)^\\| `([\\w-]+)/\\w+` \\| `[0-9a-f]+` \\| (\\S+) \\|")
+	rows := regexp.MustCompile("(?m)^\\| `([\\w-]+)/[\\w@]+` \\| `[0-9a-f]+` \\| (\\S+) \\|")
 	times := map[string]time.Time{}
 	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
 		times[row[1]], err = time.Parse(time.RFC3339, row[2])
@@ -95,7 +101,7 @@ func (s sample) read(file string) string {
 func (s sample) copyTo(n *nodetest.Node, file string) {
 	s.t.Helper()
 	name := file
-	if file != "entries" {
+	if !strings.HasPrefix(file, "entries") {
 		name = filepath.Base(n.Socket()) + "." + file // see nodetest.Node.MembersFile
 	}
 	n.WriteFile(name, s.read(file))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/extras/recovery"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -103,4 +104,35 @@ func awaitsTheApplication(t *testing.T, s sample) {
 		t.Fatal("the node has not written the file again")
 	}
 	wantPart(t, "the next file", string(text), `{"pid":6825,"started_at":1799144722144}`)
+}
+
+// node-2 has not returned when the node stops again, so the node passes on all that it has read about it.
+func passesOnTheAddresses(t *testing.T, s sample) {
+	c, n := startServed(t, s, "")
+	n.Connect(client.Options{}).Serve("purge", nodetest.Echo)
+
+	c.Sleep(time.Second)
+	n.Stop()
+	text, err := os.ReadFile(n.Socket() + ".served")
+	check(t, err)
+	if string(text) == s.read("served") {
+		t.Fatal("the node has not written the file again")
+	}
+	wantPart(t, "the next file", string(text), `"addresses":["10.0.0.2:7827"]`)
+	wantPart(t, "the next file", string(text), `"groups":["carts"]`)
+}
+
+// The worker for purge has not returned, so only the file can have made the node announce its recovery.
+func knowsTheNamedRecovery(t *testing.T, s sample) {
+	c, n := startServed(t, s, "")
+	n.Connect(client.Options{}).Serve("flush", nodetest.Echo)
+
+	c.Sleep(time.Second)
+	n.Stop()
+	text, err := os.ReadFile(n.Socket() + ".served")
+	check(t, err)
+	if string(text) == s.read("served") {
+		t.Fatal("the node has not written the file again")
+	}
+	wantPart(t, "the next file", string(text), recovery.GroupOf("purge", "flush"))
 }

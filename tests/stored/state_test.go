@@ -76,3 +76,30 @@ func listEntries(t *testing.T, c *nodetest.Cluster) (lines []string) {
 	}
 	return lines
 }
+
+func startWithEntries(t *testing.T, s sample, file string) *nodetest.Cluster {
+	t.Helper()
+	c := newCluster(t, 1, "")
+	s.copyTo(c.Node(1), file)
+	c.Node(1).Start()
+	c.Sleep(time.Second)
+	return c
+}
+
+// The revived count shows that the counts of the backup are in the sum, so a second restore must not add them.
+func knowsTheRevivedCount(t *testing.T, s sample) {
+	c := startWithEntries(t, s, "entries")
+	state := starlingv1connect.NewStateServiceClient(apiclient.New(client.HTTPClient(c.Node(1).Socket())))
+	backup := []*starlingv1.SavedCount{{Writer: []byte("the first writer"), Started: 1, Changed: 1, Sum: 40}}
+	request := &starlingv1.RestoreCounterRequest{Bucket: "visits", Key: "all", Counts: backup}
+	if r, err := state.RestoreCounter(c.Context(), request); err != nil || r.GetChanged() {
+		t.Errorf("a second restore returns %v, %v; want no change", r, err)
+	}
+	wantPart(t, "the list", strings.Join(listEntries(t, c), "\n"), `counter visits/all by : application/json "42"`)
+}
+
+func hasTheEntriesOfItsGroup(t *testing.T, s sample) {
+	list := strings.Join(listEntries(t, startWithEntries(t, s, "entries@shop")), "\n")
+	wantPart(t, "the list", list, "lww carts@shop/ada")
+	wantPart(t, "the list", list, `"milk"`)
+}
