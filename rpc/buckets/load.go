@@ -123,7 +123,9 @@ func (l *loading) retry(path string) {
 		why = l.take(path, &c, func(string, *protocol.SharedEntry) bool { return false })
 	}
 	if why != nil {
-		l.keep(path, &c, why)
+		if !isRestored(path) {
+			l.keep(path, &c, why)
+		}
 		return
 	}
 	l.merged = append(l.merged, file)

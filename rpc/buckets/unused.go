@@ -83,6 +83,7 @@ func (s *Saver) unusedPath() (string, error) {
 	path := first
 	for i := 2; i <= UnusedMax+1; i++ {
 		if _, err := os.Lstat(path); err != nil {
+			_ = os.Remove(markOf(path)) // it was for an earlier file with this name
 			return path, nil
 		}
 		path = fmt.Sprintf("%s-%d", first, i)
@@ -110,7 +111,7 @@ func (s *Saver) forgetUnused(path string) {
 	s.unused = slices.DeleteFunc(s.unused, func(f UnusedFile) bool { return f.Path == path })
 }
 
-// Unused returns the unused files that have not been deleted. It waits only briefly for a slow disk.
+// Unused returns the unused files that were neither deleted nor restored. It waits only briefly for a slow disk.
 func (s *Saver) Unused() []UnusedFile {
 	s.mu.Lock()
 	unused := slices.Clone(s.unused)
@@ -125,7 +126,28 @@ func (s *Saver) Unused() []UnusedFile {
 	return s.undeleted.Get(0, func([]UnusedFile) []UnusedFile {
 		return slices.DeleteFunc(unused, func(f UnusedFile) bool {
 			_, err := disk.Stat(f.Path)
-			return errors.Is(err, fs.ErrNotExist)
+			return errors.Is(err, fs.ErrNotExist) || isRestored(f.Path)
 		})
 	})
+}
+
+// MarkRestored notes beside a file that was set aside that its entries have been restored, so that no sidecar suggests
+// that again. The file keeps its name, because the operator may still need it. Any other file gets no mark.
+func MarkRestored(path string) {
+	if !strings.HasPrefix(filepath.Base(path), unusedName) {
+		return
+	}
+	// It fails for a copy in a read-only directory, where no sidecar looks. O_EXCL follows no symbolic link.
+	if f, err := os.OpenFile(markOf(path), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err == nil {
+		_ = f.Close() // nothing was written
+	}
+}
+
+func markOf(path string) string {
+	return filepath.Join(filepath.Dir(path), "restored-"+filepath.Base(path))
+}
+
+func isRestored(path string) bool {
+	_, err := disk.Stat(markOf(path))
+	return err == nil
 }

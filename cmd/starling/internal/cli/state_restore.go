@@ -47,6 +47,9 @@ then stops with exit code 3, because it could overwrite newer settings.`
 		if _, hasStopped := errors.AsType[term.Exit](err); hasStopped && restored == 0 {
 			return err
 		}
+		if err == nil {
+			buckets.MarkRestored(args[0])
+		}
 		term.Fprintf(c.OutOrStdout(), "restored %d of %d keys, saved on %s\n", restored, all, saved.At.Format(time.RFC3339))
 		return err
 	}
