@@ -50,7 +50,8 @@ func (w *world) contactOf(a, b *machine) *contact {
 // all the time. So it may back off, and wait about as long as it has failed. Its first attempt is immediate.
 func (w *world) retryTime(m, to *machine, silentSince time.Time) time.Duration {
 	n, isHeard := m.heard[to.id]
-	if !slices.Contains(m.contacts, to.ip) && (!isHeard || n.end != "") {
+	isRemembered := isHeard && n.end == "" && !w.listsAll() // a list replaces the memory
+	if !slices.Contains(m.contacts, to.ip) && !isRemembered {
 		return retryMax
 	}
 	failedFor := min(time.Since(silentSince), time.Since(m.startedAt))
