@@ -157,7 +157,7 @@ func (c *cluster) startSidecar(i int, key, more string) error {
 	if c.tuning != "" {
 		more += "tuning: {" + c.tuning + "}\n"
 	}
-	seedList := "{kind: static, contacts: [" + strings.Join(c.contacts(starlingPort), ", ") + "]}"
+	seedList := "{kind: static, complete: false, contacts: [" + strings.Join(c.contacts(starlingPort), ", ") + "]}"
 	text := fmt.Sprintf(configuration, nodeName(i), withPort(c.hosts, starlingPort)[i], key, n.address, c.apiKeys,
 		n.admin, metrics, cmp.Or(c.source, seedList), more)
 	if err := os.WriteFile(c.file(i, ".yaml"), []byte(text), 0o600); err != nil {

@@ -66,7 +66,7 @@ func (t *Table) withRecalled() []*protocol.Member {
 	members := slices.Clip(t.Roster.Members)
 	for _, m := range t.Roll.Recalled {
 		known := t.Roster.Get(m.Entry.ID)
-		isUnknown := known == nil || (known.Doubtful && known.Status == protocol.StatusDown)
+		isUnknown := known == nil || known.Doubtful
 		if isUnknown && (!t.List.HasAll() || t.byName[m.Entry.Name] != nil) {
 			members = append(members, m)
 		}

@@ -167,7 +167,7 @@ func Seeds(t *testing.T, n int) func(name string, s *localcluster.Settings) {
 		list = append(list, addr)
 	}
 	return func(name string, s *localcluster.Settings) {
-		s.Sources = fmt.Sprintf("[{kind: static, contacts: [%s]}]", strings.Join(list, ", "))
+		s.Sources = fmt.Sprintf("[{kind: static, complete: false, contacts: [%s]}]", strings.Join(list, ", "))
 		if addr, ok := listen[name]; ok {
 			s.Listen = addr
 		}

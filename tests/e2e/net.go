@@ -62,7 +62,7 @@ func (n *network) options() localcluster.Options {
 		Wrap: func(name string) []string { return n.host(name).Enter() },
 		Change: func(name string, s *localcluster.Settings) {
 			s.Listen = address(number(n.t, name)) + ":7827"
-			s.Sources = "[{kind: static, refresh: 1s, contacts: [" + contacts + "]}]"
+			s.Sources = "[{kind: static, complete: false, refresh: 1s, contacts: [" + contacts + "]}]"
 		},
 	}
 }

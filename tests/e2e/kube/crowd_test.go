@@ -130,7 +130,7 @@ func (w *world) crowd(sidecars int, line *wire, watchers string) *crowd {
 	for n := range seeds {
 		some = append(some, crowdAddress(n+1))
 	}
-	static := fmt.Sprintf("{kind: static, contacts: [%s]}", strings.Join(some, ", "))
+	static := fmt.Sprintf("{kind: static, complete: false, contacts: [%s]}", strings.Join(some, ", "))
 	f := clustertest.New(w.t, localcluster.Options{Nodes: sidecars, NoApps: true, Change: func(name string, s *localcluster.Settings) {
 		n := number(name)
 		s.Listen = crowdAddress(n)

@@ -1,0 +1,121 @@
+package roll
+
+import (
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// rememberingX returns a node that has restarted, and whose file has the instance x.
+func rememberingX(w *world) (n *node, x *protocol.Member) {
+	n, x = w.start("a"), w.sidecar("x", "m")
+	n.sees(x)
+	return n.restart(), x
+}
+
+func TestAHealthyClusterSendsNoLines(t *testing.T) {
+	w := newWorld(t)
+	nodes := []*node{w.start("a"), w.start("b"), w.start("c")}
+	lines := chain(nodes)
+	nodes[1] = nodes[1].restart()
+
+	if lines += chain(nodes); lines > 0 {
+		t.Errorf("the nodes have sent %d lines", lines)
+	}
+}
+
+func TestOneFileReachesAllNodes(t *testing.T) {
+	w := newWorld(t)
+	b, c := w.start("b"), w.start("c")
+	chain([]*node{b, c})
+	a, _ := rememberingX(w)
+
+	chain([]*node{a, b, c})
+
+	c.wantLeftOut("x", "two links away")
+}
+
+func TestANewNodeLearnsOfAMemberThatItWouldDoubt(t *testing.T) {
+	w := newWorld(t)
+	a, x := w.start("a"), w.crashed(w.sidecar("x", "m"))
+	b := w.start("b")
+	doubted := *x
+	doubted.Doubtful = true
+	b.sees(a.self, &doubted)
+
+	for _, send := range a.Sends(a.sees(b.self, x), []peer.ID{b.self.Entry.ID}) {
+		b.Receive(w.now, b.roster, send.Message)
+	}
+
+	b.wantLeftOut("x", "after the greeting")
+}
+
+func TestAnOldFileDoesNotBringBackAnEndedInstance(t *testing.T) {
+	w := newWorld(t)
+	a, x := rememberingX(w)
+	b, c := w.start("b"), w.start("c")
+	c.sees(w.ended(x))
+	c = c.restart()
+
+	chain([]*node{a, b, c})
+
+	for _, n := range []*node{a, b, c} {
+		n.wantLeftOut("", "after the exchange")
+	}
+}
+
+func TestAnInstanceThatOneNodeForgetsEndsOnAll(t *testing.T) {
+	w := newWorld(t)
+	nodes := []*node{w.start("a"), w.start("b"), w.start("c")}
+	x := w.crashed(w.sidecar("x", "m"))
+	chain(nodes, x)
+
+	nodes[0].Forget(w.now, nodes[0].roster, []string{"x"})
+	chain(nodes, x)
+
+	nodes[2].wantLeftOut("", "while its member list still has x")
+}
+
+func TestEndsOutliveTheNodesThatHaveSeenThem(t *testing.T) {
+	w := newWorld(t)
+	a, x := rememberingX(w)
+	b := w.start("b")
+	b.sees(w.ended(x))
+	w.now = w.now.Add(time.Hour)
+	c := w.start("c")
+	chain([]*node{b, c})
+
+	chain([]*node{a, c})
+
+	a.wantLeftOut("", "after b has vanished")
+}
+
+func TestANeighborThatHasNotAnsweredGetsTheLinesAgain(t *testing.T) {
+	w := newWorld(t)
+	a, _ := rememberingX(w)
+	b := w.start("b")
+	s, neighbors := a.sees(b.self), []peer.ID{b.self.Entry.ID}
+	lost := a.Sends(s, neighbors)[0].Message
+	if again := a.Sends(s, neighbors); again != nil {
+		t.Errorf("it sends %v again without a failure", again)
+	}
+
+	a.Failed(neighbors[0], lost)
+
+	if again := a.Sends(s, neighbors); len(again) != 1 || again[0].Message.Lines[0].Name != "x" {
+		t.Errorf("got %v, want the line of x", again)
+	}
+}
+
+func TestASidecarOfThePreviousReleaseGetsNothing(t *testing.T) {
+	w := newWorld(t)
+	a, _ := rememberingX(w)
+	b := w.sidecar("b", "m")
+	b.Entry.Condition = protocol.Condition{}
+
+	if sends := a.Sends(a.sees(b), []peer.ID{b.Entry.ID}); sends != nil {
+		t.Errorf("got %v", sends)
+	}
+}
