@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/starlingmesh/starling/discovery"
-	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
@@ -41,19 +40,11 @@ func (n *Node) describeContacts() (role, whySeeds string) {
 	}
 }
 
-// fellowSeeds returns the seeds of all sources that are not addresses of this node.
+// fellowSeeds returns the seeds that the life cycle does not know, because their sources list only the nodes that respond.
 func (n *Node) fellowSeeds() (seeds []string) {
 	for _, s := range n.sources {
 		if s.FellowSeeds != nil {
 			seeds = append(seeds, s.FellowSeeds()...)
-		}
-	}
-	if !n.hasOnlySeeds() { // the instances of a complete list get results
-		return seeds
-	}
-	for _, c := range n.found().Candidates {
-		if health.IsOtherNode(c) && c.IsAwaited() && c.Use != discovery.UseLedBack {
-			seeds = append(seeds, c.Addrs[0])
 		}
 	}
 	return seeds

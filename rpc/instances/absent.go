@@ -16,7 +16,8 @@ func (t *Table) noteAbsent(now time.Time) {
 	isUnsampled := t.unsampled()
 	for _, i := range t.all {
 		if m := i.Member; m != nil && !m.TakesPart() && !m.Superseded && !m.Doubtful {
-			i.isAbsent = i.mayServe(now) && !t.holders().HasReplaced(m) && !isUnsampled(i)
+			next := t.holders().SuccessorOf(m)
+			i.isAbsent = i.mayServe(now) && (next == nil || next.Doubtful) && !isUnsampled(i)
 		}
 		if i.isAbsent {
 			t.absent = append(t.absent, i)

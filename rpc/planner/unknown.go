@@ -23,7 +23,7 @@ type unknowns struct {
 	answered []uint32 // they have results all the same, because the overlay knew them a moment before the table
 }
 
-// Hear takes what a node that has replied knows. Its result has taken some time.
+// Hear takes what a node that has replied knows. elapsed is the time since the start of the call.
 func (c *Call) Hear(k protocol.Known, elapsed time.Duration) {
 	if c.Table == nil || c.Selector.IDs != nil {
 		return

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/instances"
 )
@@ -245,4 +246,8 @@ func TestADoubtfulMemberDoesNotHideItsLine(t *testing.T) {
 	a.sees(&protocol.Member{Entry: b.Entry, Status: protocol.StatusSuspect, Doubtful: true})
 
 	a.wantLeftOut("b", "while it is suspect")
+	next := w.sidecar("b")
+	next.Doubtful = true
+	a.sees(next)
+	a.wantLeftOut("b", "while its next sidecar has not responded")
 }

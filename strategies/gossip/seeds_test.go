@@ -141,5 +141,8 @@ func TestAClosedPortOfItsMachineIsAnErrorUnlessTheNodeIsASeed(t *testing.T) {
 		if err := m.s.join(t.Context(), nil, time.Minute); (err == nil) != isSeed {
 			t.Errorf("seed %v: %v", isSeed, err)
 		}
+		if got := m.s.FellowSeeds(); len(got) != 1 || got[0] != m.s.cfg.Join[0] {
+			t.Errorf("seed %v: the fellow seeds are %v, want only the first one of %v", isSeed, got, m.s.cfg.Join)
+		}
 	}
 }

@@ -1,0 +1,127 @@
+package scenarios
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/overlay/keys"
+)
+
+// withSeed returns nodes whose only seed is node-1, and which have state folders.
+func withSeed(nodes int, more *string) nodetest.Options {
+	return nodetest.Options{Nodes: nodes, ConfigOf: func(n *nodetest.Node) string {
+		const seeds = "discovery: {sources: [{kind: static, complete: false, contacts: [10.0.0.1:7827]}]}\n"
+		return fmt.Sprintf("%sstate: {folder: %q}\n%s", seeds, filepath.Dir(rollFileOf(n)), *more)
+	}}
+}
+
+func rollFileOf(n *nodetest.Node) string { return filepath.Join(n.Dir(), "state", "roll") }
+
+// crashAll kills all sidecars, and starts some of them after their machines have lost all files in /run.
+func (w world) crashAll(back ...*nodetest.Node) {
+	w.Sleep(spread)
+	for _, n := range w.Nodes() {
+		if n.Running() {
+			n.Kill()
+		}
+	}
+	w.Sleep(time.Hour)
+	for _, n := range back {
+		volatile, err := filepath.Glob(n.Socket() + ".*")
+		check(w.t, err)
+		for _, file := range volatile {
+			check(w.t, os.RemoveAll(file))
+		}
+		n.Start()
+	}
+	w.Sleep(10 * time.Second)
+}
+
+func TestTheRollOutlastsACrashOfAllSidecarsIfOneFolderDoes(t *testing.T) {
+	inCluster(t, withSeed(4, new(string)), func(t *testing.T, w world) {
+		w.Sleep(spread)
+		w.Node(1).Kill()
+		check(t, os.Remove(rollFileOf(w.Node(1))))
+		w.crashAll(w.Node(1), w.Node(2), w.Node(3))
+		w.wantRun("multicall demo.echo", false, "no sidecar answers for node-4", "starling forget node-4")
+
+		wantWords(t, "forget", w.must(w.Node(1), "forget node-4"), "node-4")
+		w.expectOutcome(w.Node(3), "all", "after it was forgotten on another node")
+
+		// The file of node-4 still has it, and none of the others has seen an end.
+		w.crashAll(w.Node(1), w.Node(2), w.Node(3))
+		w.expectOutcome(w.Node(1), "all", "after another crash")
+	})
+}
+
+func TestAnOldFolderDoesNotBringBackAnInstanceThatHasEnded(t *testing.T) {
+	inCluster(t, withSeed(3, new(string)), func(_ *testing.T, w world) {
+		w.Sleep(spread)
+		w.Node(2).Kill()
+		w.Node(3).App().Kill()
+		w.Sleep(spread)
+		w.Node(3).Stop()
+
+		w.crashAll(w.Node(1), w.Node(2))
+
+		w.expectOutcome(w.Node(2), "all", "with the older file")
+	})
+}
+
+func TestACopiedFolderDoesNotBringTheRollOfAnotherCluster(t *testing.T) {
+	for name, c := range map[string]struct{ config, outcome string }{
+		"the same cluster": {"", "unknown"},
+		"another name":     {"cluster: staging", "all"},
+		"another key":      {"security: {key: " + keys.New().Reveal() + "}", "all"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var config string
+			inCluster(t, withSeed(2, &config), func(_ *testing.T, w world) {
+				config = c.config
+				w.crashAll(w.Node(1))
+				w.expectOutcome(w.Node(1), c.outcome, "alone")
+			})
+		})
+	}
+}
+
+func TestADamagedRollIsReportedAndReplaced(t *testing.T) {
+	inCluster(t, withSeed(2, new(string)), func(t *testing.T, w world) {
+		n := w.Node(2)
+		w.Sleep(spread)
+		n.Kill()
+		check(t, os.WriteFile(rollFileOf(n), []byte(`{"format": 1, "lines": [`), 0o600))
+
+		n.Start()
+		w.Sleep(10 * time.Second)
+
+		wantWords(t, "the log", n.Log(), "cannot read the roll of instances")
+		saved, err := os.ReadFile(rollFileOf(n))
+		check(t, err)
+		if !strings.Contains(string(saved), `"name":"node-1"`) {
+			t.Errorf("the new file lacks node-1: %s", saved)
+		}
+	})
+}
+
+func TestANodeThatHasMetNoOtherNamesItsSilentSeeds(t *testing.T) {
+	inCluster(t, withSeed(1, new(string)), func(t *testing.T, w world) {
+		w.expectOutcome(w.Node(1), "all", "as the only seed")
+
+		n := w.Add("node-2")
+		w.Partition(n)
+		n.Start()
+		w.Sleep(5 * time.Minute)
+		said, _ := w.run(n, "multicall demo.echo")
+		wantWords(t, "the call", oneLine(said), "incomplete", "10.0.0.1:7827")
+
+		w.Heal()
+		w.Sleep(2 * time.Minute)
+		w.expectOutcome(n, "all", "after it has joined")
+	})
+}

@@ -1,0 +1,51 @@
+package planner
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+func TestACallIsIncompleteIfANodeThatRepliedKnowsMoreThanTheCaller(t *testing.T) {
+	const unknown, named = "knows an instance", "did not know c"
+	newest := func(age uint32) func(uint32) protocol.Known {
+		return func(prefix uint32) protocol.Known { return protocol.Known{Newest: prefix, NewestAge: age} }
+	}
+	absent := func(prefix uint32) protocol.Known { return protocol.Known{Absent: prefix} }
+	for name, c := range map[string]struct {
+		known       func(prefix uint32) protocol.Known
+		later, zone string // an event of c during the call, and the selector
+		hasReplied  bool
+		want        string
+	}{
+		"the caller has stalled":        {known: newest(5000), want: unknown},
+		"for over an hour":              {known: newest(0), want: unknown},
+		"it has heard of c since":       {known: newest(5000), later: "seen", want: named},
+		"c is in another zone":          {known: newest(5000), later: "seen", zone: "east"},
+		"c has joined during the call":  {known: newest(1100)},
+		"the overlay has called c":      {known: newest(5000), hasReplied: true},
+		"c is on the roll of that node": {known: absent, want: unknown},
+		"that node knows no other":      {known: func(uint32) protocol.Known { return protocol.Known{} }},
+	} {
+		w := &cluster{now: epoch}
+		w.happen("members", "a")
+		w.happen("unseen", "c")
+		id := w.process("c").member.Entry.ID
+		call := &Call{Table: w.instances()}
+		call.Selector.Zone = c.zone
+
+		call.Hear(c.known(id.Prefix()), time.Second)
+		if c.hasReplied {
+			call.Count(&Result{Node: id, Name: "c", HasSucceeded: true}, Judgment{})
+		}
+		if c.later != "" {
+			w.happen(c.later, "c")
+		}
+
+		if got := call.Overlooked(w.now, w.instances); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
