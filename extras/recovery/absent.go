@@ -5,13 +5,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // After a large outage or a day of deployments, a thousand members can be absent, and each call misses them all. Once
 // the recovery of such an instance is pending, a further miss changes only a number, until a Step writes it. So a call
-// only counts itself, and the next Step adds that count to all of these marks. It cannot drop the count: behind a
+// only counts itself, and the Step that writes a mark adds that count to it. The count cannot be dropped: behind a
 // partition, the recovery may have run before the call.
 
 // audiencesMax limits the kinds of calls that have an audience. One more replaces them all.
@@ -25,9 +26,9 @@ type audience struct {
 
 	rest []*protocol.Member // each call looks at these
 
-	absent     []absentee      // no call looks at these
+	absent     []*absentee     // no call looks at these
 	isFollowed map[string]bool // by their names; false if the mark has no effect
-	isAwaited  bool            // one of them is expected back, so its misses are written soon
+	wakeAt     time.Time       // from then on, a call needs a Step at once; zero: never
 	calls      int
 	lastCall   time.Time
 
@@ -42,10 +43,12 @@ type callKind struct {
 
 // An absentee has no sidecar, and a pending recovery.
 type absentee struct {
-	*instances.Instance
+	instance *instances.Instance
+	mark     *mark
 
 	added   int  // the value of audience.calls up to which its mark has the calls
 	mayKeep bool // see Machine.mayKeep
+	isAway  bool // it is expected back, so its misses are not deferred
 }
 
 // audienceOf returns the audience of a call. It sets aside each member that has become an absentee.
@@ -104,9 +107,13 @@ func (m *Machine) setAside(v *view, a *audience, c *Call, i *instances.Instance)
 		return false
 	}
 	standing := v.standing(&mark{Mark: missed, instance: i})
-	a.absent = append(a.absent, absentee{Instance: i, added: a.calls, mayKeep: m.mayKeep(c, i)})
+	a.absent = append(a.absent, &absentee{
+		instance: i, mark: k, added: a.calls, mayKeep: m.mayKeep(c, i), isAway: standing == Away,
+	})
 	a.isFollowed[i.Name] = standing != unconcerned
-	a.isAwaited = a.isAwaited || standing == Away
+	if standing == Away {
+		a.wakeAt = v.now
+	}
 	return true
 }
 
@@ -114,26 +121,51 @@ func (m *Machine) setAside(v *view, a *audience, c *Call, i *instances.Instance)
 func (m *Machine) count(now time.Time, a *audience) {
 	a.calls++
 	a.lastCall = now
-	m.hasNews = m.hasNews || a.isAwaited
+	m.hasNews = m.hasNews || deadline.Due(now, a.wakeAt)
 }
 
-// addCounts adds the counted calls to the marks of the absentees.
+// addDueCounts adds the counted calls to the marks that a Step would write now. Any other one would only ask for fast
+// steps until its next write, and each of these looks at all marks.
+func (m *Machine) addDueCounts(now time.Time) {
+	for _, a := range m.audiences {
+		v := m.view(a.lastCall, a.table)
+		a.wakeAt = time.Time{}
+		for _, i := range a.absent {
+			dueAt := deadline.Later(now, i.mark.writtenAt.Add(recountEvery))
+			if d := m.debts[i.mark.Key]; i.mayKeep && (d == nil || !d.isDirty) {
+				dueAt = now // for the hold
+			}
+			if i.isAway {
+				a.wakeAt = deadline.Earliest(a.wakeAt, dueAt)
+			}
+			if dueAt.Equal(now) || !i.isAway {
+				m.addCount(v, a, i)
+			}
+		}
+	}
+}
+
+// addCounts adds the counted calls to the marks of all absentees.
 func (m *Machine) addCounts() {
 	for _, a := range m.audiences {
 		v := m.view(a.lastCall, a.table)
-		for n, i := range a.absent {
-			if i.added == a.calls {
-				continue
-			}
-			missed, _ := m.markOf(v.now, v.table.Roster, i.Instance, a.kind.method, a.kind.isForAll)
-			missed.Callers[m.self.Name] = a.calls - i.added
-			a.absent[n].added = a.calls
-			if i.mayKeep && v.standing(&mark{Mark: missed, instance: i.Instance}) == Away {
-				m.openDebt(v.now, missed) // its hold shares the miss sooner than the next write of the mark
-			}
-			m.addOrPostpone(v, missed)
+		for _, i := range a.absent {
+			m.addCount(v, a, i)
 		}
 	}
+}
+
+func (m *Machine) addCount(v *view, a *audience, i *absentee) {
+	if i.added == a.calls {
+		return
+	}
+	missed, _ := m.markOf(v.now, v.table.Roster, i.instance, a.kind.method, a.kind.isForAll)
+	missed.Callers[m.self.Name] = a.calls - i.added
+	i.added = a.calls
+	if i.mayKeep && i.isAway {
+		m.openDebt(v.now, missed) // its hold shares the miss sooner than the next write of the mark
+	}
+	m.addOrPostpone(v, missed)
 }
 
 // dropAudiences is called before anything that can end an absence or a pending recovery.

@@ -76,6 +76,33 @@ func TestACountedMissOfAnInstanceThatIsDownIsSharedAtOnce(t *testing.T) {
 	}
 }
 
+func TestCountedMissesNeedNoFastStepsBetweenTwoWrites(t *testing.T) {
+	s := newSolo(t)
+	table := s.absence(down)
+	s.endIn(table, unkept)
+	s.step()
+	s.stepAfter(tick)
+	s.endIn(table, unkept)
+	s.step()
+	s.endIn(table, unkept)
+	s.want("the pace", s.m.Pace(), Slow)
+	s.want("the time until the write", s.untilWrite(), recountEvery)
+	s.want("the calls in the state", s.mark("b").storedMark.Calls(), 4)
+	s.pass(recountEvery)
+	s.endIn(table, unkept)
+	s.want("the pace after a pause", s.m.Pace(), Fast)
+}
+
+func TestWithRepeatEachCountedMissRenewsTheHold(t *testing.T) {
+	s := newSolo(t)
+	table := s.absence(down)
+	s.endIn(table)
+	s.step()
+	s.endIn(table)
+	s.want("the time until the write", s.untilWrite(), quietFor)
+	s.want("the hold is open", s.debt("b").isHeld(), true)
+}
+
 func TestOnlyAMissThatAMarkAlreadyHasIsCounted(t *testing.T) {
 	tell(t, stories{
 		"a call for all applications is new": func(s *solo) {

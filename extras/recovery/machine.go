@@ -176,7 +176,7 @@ func (m *Machine) isMarked(key Key) bool {
 // Step compares the marks with the present instances. It begins the calls and the writes that are due.
 func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	m.MembersChanged(now, table.Roster, func() *instances.Table { return table })
-	m.addCounts()
+	m.addDueCounts(now)
 	if m.overflow > 0 {
 		out = append(out, Overflow{m.overflow})
 		m.overflow = 0
