@@ -21,6 +21,7 @@
 //
 //	recover*.go, repeat.go, report.go         drive package recovery
 //	missed.go, served.go                      files for the next process
+//	fingerprint.go                            which environment has written a file
 //
 //	admin.go, views.go, evidence.go           the admin API
 //	debug.go, collect.go                      the archive of `starling debug`

@@ -211,7 +211,8 @@ func TestAnUnchangedFileIsWrittenOncePerHour(t *testing.T) {
 		for _, test := range []struct{ wait, want time.Duration }{{time.Minute, 0}, {time.Hour, time.Hour + time.Minute}} {
 			time.Sleep(test.wait)
 			m.saver.Save(t.Context())
-			if now, err := ReadFile(m.path()); err != nil || now.At.Sub(first.At) != test.want || !reflect.DeepEqual(now.Entries, first.Entries) {
+			now, err := ReadFile(m.path())
+			if err != nil || now.At.Sub(first.At) != test.want || !reflect.DeepEqual(now.Entries, first.Entries) {
 				t.Errorf("%v later, the file is from %v, %v", test.wait, now.At.Sub(first.At), err)
 			}
 		}

@@ -79,7 +79,7 @@ func TestACopiedFolderDoesNotChangeAnotherEnvironment(t *testing.T) {
 	})
 }
 
-// The nodes have less memory than a sidecar with 128 MiB. Remembered counters would fill it within a quarter of an hour.
+// The nodes have less memory than a sidecar with 128 MiB. Remembered counters would fill it within 15 minutes.
 func TestARateLimitNeverFillsItsBucket(t *testing.T) {
 	quick.SkipHeavy(t)
 	options := nodetest.Options{Nodes: 2, NoApps: true, Budget: 32 << 20, ConfigOf: savingInGroup}

@@ -83,8 +83,8 @@ func TestACombinedCountEndsNoCountOfItsOwnCounter(t *testing.T) {
 	}
 }
 
-// A key is used again and again, each time after all clocks have seen it expire. Some nodes have dropped it by then, and
-// others have not. Messages get lost, or arrive during a later use.
+// A key is used again and again, each time after all clocks have seen it expire. Some nodes have dropped it by then,
+// and others have not. Messages get lost, or arrive during a later use.
 func TestEachUseOfAKeyHasOnlyItsOwnAdditions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		duration := func(what string, most time.Duration) time.Duration {
