@@ -62,7 +62,7 @@ func startCaches(tb testing.TB, o outage, absent int) *caches {
 	for n := range absent {
 		records = append(records, c.recordOf(o, n))
 	}
-	for part := range slices.Chunk(records, 200) { // a peer can introduce only so many
+	for part := range slices.Chunk(records, 200) { // a node limits the members that one peer introduces
 		c.introduce(part)
 	}
 	for _, n := range c.nodes {

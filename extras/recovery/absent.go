@@ -33,7 +33,7 @@ type audience struct {
 	lastCall   time.Time
 
 	leftOut []string // the last argument of MakesUpFor
-	checked int      // so many of its first names are absent ones with a follow-up
+	checked int      // the number of its first names that are absentees with a follow-up
 }
 
 type callKind struct {
