@@ -172,7 +172,8 @@ func (c *caches) introduce(records []protocol.Record) {
 }
 
 func (c *caches) purge(rolling *starlingv1.Rolling) *starlingv1.MulticallResponse {
-	r, err := c.nodes[0].calls.Multicall(c.tb.Context(), &starlingv1.MulticallRequest{Method: "purge", Rolling: rolling})
+	request := &starlingv1.MulticallRequest{Method: "purge", Rolling: rolling}
+	r, err := c.nodes[0].calls.Multicall(c.tb.Context(), request)
 	c.check(err)
 	return r
 }

@@ -3,7 +3,8 @@
 //
 // The sidecar of the caller notices a miss (misses.go), and writes a [Mark] into the replicated state (sharing.go).
 // So the mark outlives its caller, and all callers share it. A mark has no request. An instance that was not
-// there for a call is marked when it appears (arrivals.go). For those that stay away, calls are only counted (absent.go).
+// there for a call is marked when it appears (arrivals.go). For one that stays away, calls are only counted
+// (absent.go).
 //
 // Each node runs a [Machine] on the same marks. It judges what a mark waits for (standing.go), and derives which node
 // executes it and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an instance gets

@@ -259,7 +259,8 @@ type Fatal struct {
 
 // NameInUse is the reason of a Fatal at a new node if another node has its name.
 func NameInUse(by PeerInfo) string {
-	return "node name in use: the node at " + by.where() + " is called " + by.Name + "; choose a different name for this node, or stop the other one"
+	return "node name in use: the node at " + by.where() + " is called " + by.Name +
+		"; choose a different name for this node, or stop the other one"
 }
 
 // Replaced is the reason of a Fatal at a node if a newer process has taken over its name.
