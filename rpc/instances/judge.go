@@ -14,6 +14,7 @@ type Failure struct {
 	Node          peer.ID            // the sidecar that the result is about; zero: none
 	Condition     protocol.Condition // in the result
 	Method        string
+	IsForTopic    bool
 	// Before and After describe the instance at the start of the call and at the time of its result.
 	Before, After *Instance
 }
@@ -137,8 +138,8 @@ func (t *Table) resultOf(now time.Time, f *Failure, code string) facts {
 func (t *Table) absenceOf(f *Failure, code string) facts {
 	c := f.Condition
 	lacksMethod := code == protocol.CodeNeverServed && c.Serves()
-	isFirstStart := code == protocol.CodeNeverServed && (c.App == protocol.AppUnseen || c.OnlySubscribes) &&
-		!t.wasServed(f)
+	// Entries do not name topics, so nothing shows whether the predecessor had a subscriber that is reconnecting.
+	isFirstStart := !f.IsForTopic && (c.App == protocol.AppUnseen || c.OnlySubscribes) && !t.wasServed(f)
 	switch {
 	case c.PortClosed:
 		return portClosed

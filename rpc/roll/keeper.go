@@ -29,7 +29,8 @@ type Keeper struct {
 	roll    *instances.Roll  // nil if it must be made again
 	isList  bool             // a complete list is the roll
 
-	gossip gossip
+	gossip    gossip
+	learnedAt map[peer.ID]time.Time // of each member, see Witness
 }
 
 // line is a Line, and what only this node knows about it.
@@ -38,8 +39,8 @@ type line struct {
 
 	// recalled stands in for the sidecar where the member list lacks it. It is nil for an end, and while the sidecar lives.
 	recalled *protocol.Member
-	// last and witness are the members that the line was made of, or nil.
-	last, witness *protocol.Member
+	// last is the member that the line was made of, or nil.
+	last *protocol.Member
 	// matters means that calls depend on recalled.
 	matters bool
 	// isSaved means that the line is from the file, and that this process has not seen the sidecar alive.

@@ -162,6 +162,18 @@ func TestACompleteListIsTheRoll(t *testing.T) {
 	}
 }
 
+func TestSamplesAreNoRoll(t *testing.T) {
+	w := newWorld(t)
+	a := w.start("a")
+	a.sees(w.sidecar("b", "m"))
+	a = a.restart()
+
+	a.list = contacts("a")
+	a.list.OnlyContacts, a.list.IsSample = false, true
+
+	a.wantLeftOut("b", "with a sample")
+}
+
 func TestChangesOfAnEntryThatSelectorsIgnoreAreNotSaved(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.start("a"), w.sidecar("b", "m")
@@ -227,6 +239,9 @@ func TestAReplyNamesTheNewestMemberThatOthersCanKnowAndAnAbsentInstance(t *testi
 	older, newer := w.sidecar("older"), w.sidecar("newer")
 	w.now = w.now.Add(time.Second)
 	a.sees(older, newer, w.sidecar("newest"))
+
+	a.Witness(w.now, a.roster)
+	older.Since = w.now.Add(-restart.Notice) // it was suspect
 
 	witness := a.Witness(w.now, a.roster)
 

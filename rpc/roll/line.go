@@ -31,10 +31,11 @@ type Line struct {
 	// SeenAt is when the sidecar was last known to live, if that was long before Since.
 	SeenAt time.Time `json:"seen_at,omitzero"`
 
-	HasLeft     bool `json:"left,omitzero"`      // its sidecar has stopped in order, so no partition hides it
-	IsListed    bool `json:"listed,omitzero"`    // the static list of the node that saves the line has it
-	HasEnded    bool `json:"ended,omitzero"`     // the line is an end
-	IsForgotten bool `json:"forgotten,omitzero"` // see instances.End
+	HasLeft     bool `json:"left,omitzero"`       // its sidecar has stopped in order, so no partition hides it
+	IsListed    bool `json:"listed,omitzero"`     // the static list of the node that saves the line has it
+	WasListed   bool `json:"was_listed,omitzero"` // see protocol.Condition
+	HasEnded    bool `json:"ended,omitzero"`      // the line is an end
+	IsForgotten bool `json:"forgotten,omitzero"`  // see instances.End
 }
 
 // lineOf returns the line of an instance that has not ended.
@@ -44,7 +45,7 @@ func lineOf(last, witness *protocol.Member) Line {
 		ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: e.Incarnation, Version: e.Version,
 		Addrs: e.Addrs, Zone: e.Zone, Tags: protocol.TagMap(e.Tags), Methods: witness.Entry.Handlers,
 		Groups: witness.Entry.Groups, OnlySubscribes: protocol.ConditionOf(witness).OnlySubscribes,
-		HasLeft: last.Status == protocol.StatusLeft,
+		HasLeft: last.Status == protocol.StatusLeft, WasListed: protocol.ConditionOf(last).WasListed,
 	}
 	if !last.TakesPart() {
 		l.Since = last.Since
@@ -79,6 +80,7 @@ func (l *Line) member() *protocol.Member {
 		Handlers: slices.Sorted(slices.Values(l.Methods)), Groups: slices.Sorted(slices.Values(l.Groups)),
 		Condition: protocol.Condition{
 			Version: 1, App: protocol.AppRuns, Return: protocol.ReturnPlain, Leaves: true, OnlySubscribes: l.OnlySubscribes,
+			WasListed: l.WasListed,
 		},
 	}}
 }

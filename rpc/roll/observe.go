@@ -23,7 +23,7 @@ type Situation struct {
 
 // Observe brings the lines up to date. It takes time for each instance.
 func (k *Keeper) Observe(s *Situation) {
-	k.isList = s.Table.List.HasAll()
+	k.isList = s.Table.List.IsRoll()
 	standings := slices.Collect(s.Table.Standings(s.Now))
 	// A sidecar that no application has reached depends on its predecessor. So does any other in its first seconds,
 	// because more applications may reconnect.
@@ -70,13 +70,13 @@ func (k *Keeper) follow(s *Situation, st instances.Standing, isNeeded bool) {
 		k.followAbsent(s, old, st)
 	case old != nil && !m.TakesPart() && old.place().Compare(instances.EndOf(m.Entry)) > 0:
 	case old != nil && old.describes(st):
-		old.last, old.witness = m, st.Witness
+		old.last = m
 		if old.recalled != nil {
 			k.followAbsent(s, old, st)
 		}
 	case st.Witness != nil:
 		l := k.put(lineOf(m, st.Witness))
-		l.last, l.witness, l.IsListed = m, st.Witness, st.IsListed
+		l.last, l.IsListed = m, st.IsListed
 		if old != nil && old.isSaved && old.ID == l.ID && !m.TakesPart() {
 			l.isSaved, l.IsListed = true, old.IsListed || st.IsListed
 		}
@@ -94,7 +94,8 @@ func (l *line) describes(st instances.Standing) bool {
 	isSame = isSame && was.Incarnation == now.Incarnation && (l.recalled != nil || l.IsListed == st.IsListed)
 	return isSame && slices.Equal(was.Tags, now.Tags) && slices.Equal(was.Addrs, now.Addrs) &&
 		slices.Equal(l.Methods, st.Witness.Entry.Handlers) && slices.Equal(l.Groups, st.Witness.Entry.Groups) &&
-		l.OnlySubscribes == protocol.ConditionOf(st.Witness).OnlySubscribes
+		l.OnlySubscribes == protocol.ConditionOf(st.Witness).OnlySubscribes &&
+		l.WasListed == protocol.ConditionOf(st.Last).WasListed
 }
 
 // followAbsent looks for the evidence that the table cannot have, because it lies before the start of this process.
@@ -146,50 +147,4 @@ func (k *Keeper) sweep(s *Situation, isPresent map[string]bool) {
 			k.remove(l.Name)
 		}
 	}
-}
-
-// Witness is what a node names in its replies, so that a caller can find out that its view is old.
-type Witness struct {
-	Newest *protocol.Member // nil: none
-	Absent uint32
-	// IsDue means that a newer member will soon be old enough.
-	IsDue bool
-}
-
-// Witness returns the Witness after Observe. It omits members so new that a healthy caller may not have heard of them.
-func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
-	for _, m := range roster.Members {
-		switch {
-		case !m.TakesPart() || m.Doubtful || m.Second || m.Entry.ID == roster.Self:
-		case now.Sub(m.Since) < restart.Notice:
-			w.IsDue = true
-		case w.Newest == nil,
-			cmp.Or(m.Since.Compare(w.Newest.Since), cmp.Compare(m.Entry.Started, w.Newest.Entry.Started)) > 0:
-			w.Newest = m
-		}
-	}
-	for _, l := range k.lines {
-		if !k.isList && l.isUnshared(roster) && !l.isSelf(roster) {
-			w.Absent = max(w.Absent, l.ID.Prefix())
-		}
-	}
-	return w
-}
-
-// isSelf reports whether the line is that of an earlier sidecar of this node, which replies for it.
-func (l *line) isSelf(roster *protocol.Roster) bool {
-	self := roster.Get(roster.Self)
-	return self != nil && self.Entry.Name == l.Name
-}
-
-// Known returns the Witness for a reply.
-func (w *Witness) Known(now time.Time) protocol.Known {
-	known := protocol.Known{Absent: w.Absent}
-	if w.Newest != nil {
-		known.Newest = w.Newest.Entry.ID.Prefix()
-		if age := now.Sub(w.Newest.Since); age < time.Hour {
-			known.NewestAge = uint32(age.Milliseconds())
-		}
-	}
-	return known
 }

@@ -1,0 +1,63 @@
+package roll
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// Witness is what a node names in its replies, so that a caller can find out that its view is old.
+type Witness struct {
+	Newest    *protocol.Member // nil: none
+	LearnedAt time.Time        // of Newest
+	Absent    uint32
+	// IsDue means that a newer member will soon be old enough.
+	IsDue bool
+}
+
+// Witness returns the Witness after Observe. It omits members so new that a healthy caller may not have heard of them.
+func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
+	before := k.learnedAt
+	k.learnedAt = make(map[peer.ID]time.Time, len(roster.Members))
+	for _, m := range roster.Members {
+		// Member.Since also changes after a suspicion. A caller that was cut off would then be the newest member itself,
+		// and would hide the one that has joined meanwhile.
+		at := cmp.Or(before[m.Entry.ID], m.Since)
+		k.learnedAt[m.Entry.ID] = at
+		switch {
+		case !m.TakesPart() || m.Doubtful || m.Second || m.Entry.ID == roster.Self:
+		case now.Sub(at) < restart.Notice:
+			w.IsDue = true
+		case w.Newest == nil,
+			cmp.Or(at.Compare(w.LearnedAt), cmp.Compare(m.Entry.Started, w.Newest.Entry.Started)) > 0:
+			w.Newest, w.LearnedAt = m, at
+		}
+	}
+	for _, l := range k.lines {
+		if !k.isList && l.isUnshared(roster) && !l.isSelf(roster) {
+			w.Absent = max(w.Absent, l.ID.Prefix())
+		}
+	}
+	return w
+}
+
+// isSelf reports whether the line is that of an earlier sidecar of this node, which replies for it.
+func (l *line) isSelf(roster *protocol.Roster) bool {
+	self := roster.Get(roster.Self)
+	return self != nil && self.Entry.Name == l.Name
+}
+
+// Known returns the Witness for a reply.
+func (w *Witness) Known(now time.Time) protocol.Known {
+	known := protocol.Known{Absent: w.Absent}
+	if w.Newest != nil {
+		known.Newest = w.Newest.Entry.ID.Prefix()
+		if age := now.Sub(w.LearnedAt); age < time.Hour {
+			known.NewestAge = uint32(age.Milliseconds())
+		}
+	}
+	return known
+}
