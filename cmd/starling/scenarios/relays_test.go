@@ -42,6 +42,7 @@ func TestAListedInstanceThatIsDownDoesNotMakeCallsLarger(t *testing.T) {
 			}
 			return sent() - before
 		}
+		w.Sleep(spread) // only then do replies name the newest member
 		healthy := cost()
 		victim.Kill()
 		for _, wait := range []time.Duration{20 * time.Second, time.Minute} {
