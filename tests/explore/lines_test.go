@@ -1,7 +1,6 @@
 package explore
 
 import (
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -24,12 +23,12 @@ func TestShrunkLinesHaveNoUntrueCall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
 		line, isExpected := strings.CutPrefix(line, failsMark)
-		t.Run(fmt.Sprint("line-", i+1), func(t *testing.T) {
+		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			found, _ := run(t, mustParse(t, line), false)
 			switch k := found.worst(faults); {
