@@ -131,7 +131,7 @@ func read(from io.Reader) (content, error) {
 		case err != nil && isFirst:
 			return content{}, err
 		case err != nil:
-			return c, nil
+			return c, nil //nolint:nilerr // the file ends here, or a kill has cut this block
 		case isFirst:
 			c.begun = h.Saved
 			c.firstBytes = r.bytes

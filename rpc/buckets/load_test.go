@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/starlingmesh/starling/internal/base/atomicfile"
 )
 
 func wantFiles(t *testing.T, folder, want string) {
@@ -103,6 +106,22 @@ func TestSidecarsThatShareAFolderLoseNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Otherwise one could replace the file between the other's read and write.
+func TestASaveWaitsForThatOfAnotherSidecar(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("it has no lock")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		folder, began := t.TempDir(), time.Now()
+		m := start(folder, "shop", 1)
+		time.AfterFunc(time.Second, atomicfile.LockDir(folder))
+		m.saver.Save(t.Context())
+		if waited := time.Since(began); waited < time.Second {
+			t.Errorf("the save has waited %v", waited)
+		}
+	})
 }
 
 func TestASidecarOutsideOfAGroupLeavesItsEntriesAlone(t *testing.T) {

@@ -84,7 +84,7 @@ func (s *Saver) unusedPath() (string, error) {
 	for i := 2; i <= UnusedMax+1; i++ {
 		if _, err := os.Lstat(path); err != nil {
 			_ = os.Remove(markOf(path)) // it was for an earlier file with this name
-			return path, nil
+			return path, nil            //nolint:nilerr // any other error makes the write fail too
 		}
 		path = fmt.Sprintf("%s-%d", first, i)
 	}

@@ -160,6 +160,21 @@ var state = []mutation{
 		test("cmd/starling/scenarios", "TestALateSeedGivesItsClusterTimeToFindIt"), "",
 	},
 	{
+		"R17", "a new node decides after its first peer", stateOrigin,
+		"if !s.Common.IsSyncing() { //", "if true { //",
+		test("overlay/internal/state", "TestANodeDecidesAboutItsOldFilesOnlyWhenItIsSynced"), "R17: ",
+	},
+	{
+		"R17", "the empty file of a short start makes all others stale", "rpc/buckets/old.go",
+		"if !wasYoung || c.hasAny(isOfUser) {", "if wasYoung || true {",
+		test("cmd/starling/scenarios", "TestNodesWithoutEntriesDoNotKeepAClusterFromResuming"), "",
+	},
+	{
+		"R18", "a new node drops counters before it knows the members", "overlay/internal/state/drop.go",
+		"if s.Common.IsSyncing() && len(s.Common.links) > 0 {", "if false {",
+		test("overlay/internal/state", "TestANewNodeDropsNothingBeforeItKnowsTheMembers"), "R18: ",
+	},
+	{
 		"R18", "the counts of a dropped counter join the next one", sharedDrop,
 		"			end = until", "			_ = until",
 		property("overlay/internal/state/shared", "TestEachUseOfAKeyHasOnlyItsOwnAdditions"), "R18: ",
@@ -176,7 +191,7 @@ var state = []mutation{
 	},
 	{
 		"R18", "a combined count begins another counter", sharedDrop,
-		"if c.Writer.IsZero() {", "if false {",
+		"return max(c.Expires, c.Changed)", "return c.Expires",
 		test("overlay/internal/state/shared", "TestACombinedCountEndsNoCountOfItsOwnCounter"), "R8: ",
 	},
 	{

@@ -36,8 +36,7 @@ func startSaving(t *testing.T, seed uint64, nodes int) *World {
 
 func stopAndSave(w *World, n *Node) savedFile {
 	n.give(protocol.CopyShared{})
-	file := savedFile{host: n.host, origin: n.shared.copied.Origin}
-	file.Saved = n.clock()
+	file := savedFile{host: n.host, origin: n.shared.copied.Origin, Saved: n.clock()}
 	for _, e := range n.shared.copied.Entries {
 		file.Entries = append(file.Entries, *e)
 	}

@@ -47,15 +47,15 @@ func (s *Store) withoutEnded(e entry) entry {
 func earlierEnd(counts []count) (end uint64) {
 	var lastStart uint64
 	for _, c := range counts {
-		lastStart = max(lastStart, startOf(c))
+		lastStart = max(lastStart, c.Started)
 	}
 	if !slices.ContainsFunc(counts, func(c count) bool { return isLongBefore(lastsUntil(c), lastStart) }) {
 		return 0
 	}
 	var until uint64
-	byStart := func(a, b count) int { return cmp.Compare(startOf(a), startOf(b)) }
+	byStart := func(a, b count) int { return cmp.Compare(a.Started, b.Started) }
 	for _, c := range slices.SortedFunc(slices.Values(counts), byStart) {
-		if isLongBefore(until, startOf(c)) {
+		if isLongBefore(until, c.Started) {
 			end = until
 		}
 		until = max(until, lastsUntil(c))
@@ -65,15 +65,9 @@ func earlierEnd(counts []count) (end uint64) {
 
 func isLongBefore(end, start uint64) bool { return end > 0 && stampAfter(end, dropAfter) <= start }
 
-// startOf returns when a count began. A combined one no longer shows that.
-func startOf(c count) uint64 {
-	if c.Writer.IsZero() {
-		return 0
-	}
-	return c.Started
-}
-
 // lastsUntil returns the time up to which a count shows that its counter was running, or 0 for one without keep.
+// An addition after its own expiry shows that another count has kept the counter running. That one can be in a combined
+// count by now, whose start is later than the true one.
 func lastsUntil(c count) uint64 {
 	if c.Expires == 0 {
 		return 0
