@@ -48,6 +48,9 @@ func TestTheLastSidecarWithAnApplicationShowsThatAnApplicationMayStillServe(t *t
 		return table.wasServed(&Failure{Node: peer.ID{9}, Method: "m", After: table.Named("b")})
 	}
 
+	lagging := tableWith(nil, stopped(3, "b", "m"), ended(stopped(4, "b")))
+	f := &Failure{Node: peer.ID{9}, Method: "m", After: lagging.Named("b")}
+	expect(t, "the table lacks the sidecar, and the last one has ended", lagging.wasServed(f), false)
 	expect(t, "it served", wasServed(stopped(3, "b", "m")), true)
 	expect(t, "its instance had ended", wasServed(ended(stopped(3, "b", "m"))), false)
 	expect(t, "the next one had no application", wasServed(stopped(3, "b", "m"), stopped(4, "b")), true)

@@ -158,11 +158,12 @@ func (t *Table) absenceOf(f *Failure, code string) facts {
 // may have served users ever since. The table need not have the sidecar of the result yet.
 func (t *Table) wasServed(f *Failure) bool {
 	i := t.byName[f.After.Name]
-	if i == nil || i.Member == nil {
-		return false
-	}
-	last := i.predecessor
-	if i.Member.Entry.ID != f.Node && i.leavesApplication() {
+	var last *protocol.Member
+	switch {
+	case i == nil || i.Member == nil:
+	case i.Member.Entry.ID == f.Node:
+		last = i.predecessor
+	case i.leavesApplication():
 		last = i.witness()
 	}
 	return last != nil && (&protocol.Selector{Handler: f.Method}).Match(last.Entry)
