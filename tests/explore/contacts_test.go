@@ -46,7 +46,7 @@ func (w *world) contactOf(a, b *machine) *contact {
 }
 
 // retryTime returns how long a sidecar can take for its next attempt at an address that has been silent since some
-// time. Nothing tells it that a cut has ended or that the other one has started, and it must not dial dead addresses
+// time. Nothing shows it that a cut has ended or that the other one has started, and it must not dial dead addresses
 // all the time. So it may back off, and wait about as long as it has failed. Its first attempt is immediate.
 func (w *world) retryTime(m, to *machine, silentSince time.Time) time.Duration {
 	n, isHeard := m.heard[to.id]

@@ -87,7 +87,7 @@ func (w *world) excuse(c *call, m *machine) kind {
 	case m.id == c.from:
 		return ""
 	case isDrain && !w.has(requireServing) && w.isConnected(c, m):
-		return "" // its sidecar can tell that the application still runs
+		return "" // its sidecar can see that the application still runs
 	case isDrain, w.has(requireServing) && before.at.Equal(before.drainedAt) && isHeard:
 		return returned // even if a list names it, which is why an operator drains
 	case w.isListed(c, m):
@@ -128,7 +128,7 @@ func (w *world) isListed(c *call, m *machine) bool {
 		return false
 	}
 	if !w.listsAll() || w.discovery == bySamples {
-		// A node that has met nobody cannot tell whether its seeds hide a cluster. One that has met any other node takes
+		// A node that has met no other one cannot know whether its seeds hide a cluster. One that has met any takes
 		// a silent seed for one that is retired or has not started yet, or no cluster could outlive its seeds.
 		return !c.ended.machines[c.from].hasMet
 	}

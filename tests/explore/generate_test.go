@@ -69,11 +69,11 @@ func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 // show a needless failure. Small clusters and short gaps are the most common, because they cost the least.
 func generate(seed uint64) sequence {
 	r := rand.New(rand.NewPCG(seed, 0))
-	s := sequence{setup: setup{
+	s := sequence{
 		discovery: pick(r, discoveries...), isRun: r.IntN(4) == 0, workers: pick(r, 0, 1, 1, 2),
 		machines: pick(r, 2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, pick(r, 6, 7, 8)),
 		start:    pick(r, 0, time.Second, 8*time.Second), isSeldom: r.IntN(4) == 0,
-	}}
+	}
 	s.isRun = s.isRun && s.discovery != byKubernetes
 	s.options = drawOptions(r, s.setup)
 	stories := orderlyStories

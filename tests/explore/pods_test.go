@@ -10,7 +10,7 @@ import (
 	"github.com/starlingmesh/starling/discovery"
 )
 
-// A pod is what the API server of Kubernetes says about a machine.
+// A pod is what the API server of Kubernetes reports about a machine.
 type pod string
 
 const (
@@ -27,8 +27,8 @@ const (
 	watchTime = 100 * time.Millisecond
 )
 
-// probed returns what a probe finds. A pod is ready while its sidecar runs and its application serves. Nobody probes
-// the pod of a lost machine, so it keeps its state for a while.
+// probed returns what a probe finds. A pod is ready while its sidecar runs and its application serves. No kubelet
+// probes the pod of a lost machine, so it keeps its state for a while.
 func (m *machine) probed() pod {
 	switch {
 	case !m.isOn && (m.isDeleted || m.isRetired || m.pod == noPod):
