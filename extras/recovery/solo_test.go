@@ -172,9 +172,11 @@ func withdrawn(r instances.Record) instances.Record {
 }
 
 func (s *solo) discover(records ...instances.Record) { s.list = &instances.List{Records: records} }
-func (s *solo) table() *instances.Table              { return instances.Compare(s.now, s.roster, s.list, instances.NoRoll) }
-func (s *solo) member(name string) *protocol.Member  { return s.table().Named(name).Member }
-func (s *solo) pass(d time.Duration)                 { s.now = s.now.Add(d) }
+func (s *solo) table() *instances.Table {
+	return instances.Compare(s.now, s.roster, s.list, instances.NoRoll)
+}
+func (s *solo) member(name string) *protocol.Member { return s.table().Named(name).Member }
+func (s *solo) pass(d time.Duration)                { s.now = s.now.Add(d) }
 
 const recoveryTimeout = 10 * time.Second
 

@@ -211,6 +211,8 @@ func isNotReady(i *instances.Instance) bool {
 
 func isPod(i *instances.Instance) bool { return i.Record != nil && i.Record.Pod != "" }
 
-func terminates(m *protocol.Member) bool { return protocol.ConditionOf(m).Order == protocol.OrderTerminate }
+func terminates(m *protocol.Member) bool {
+	return protocol.ConditionOf(m).Order == protocol.OrderTerminate
+}
 
 func startOf(e *protocol.Entry) time.Time { return time.UnixMilli(int64(e.Started)) }

@@ -130,7 +130,9 @@ func (w *world) serve(name string, methods ...string) {
 	w.change(name, func(m *protocol.Member) { m.Entry.Handlers = methods })
 }
 
-func (w *world) table() *instances.Table { return instances.Compare(w.now, w.roster, w.list, instances.NoRoll) }
+func (w *world) table() *instances.Table {
+	return instances.Compare(w.now, w.roster, w.list, instances.NoRoll)
+}
 
 // purge ends a call of the first member with results such as "a b:no c:refused".
 func (w *world) purge(results string) { w.purgeAt(w.first, results) }
