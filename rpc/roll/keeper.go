@@ -100,7 +100,7 @@ func (k *Keeper) Roll() *instances.Roll {
 		return k.roll
 	}
 	k.roll = &instances.Roll{Ends: map[string]instances.End{}, Knows: map[uint32]bool{}}
-	for _, l := range k.lines {
+	for _, l := range k.lines { // any order: the list is sorted below
 		switch {
 		case l.HasEnded:
 			k.roll.Ends[l.Name] = l.place()
@@ -135,7 +135,7 @@ func (k *Keeper) selected(keeps func(*line) bool) (lines []Line) {
 
 // KnowsOthers reports whether the roll has a line of another instance than that of a name.
 func (k *Keeper) KnowsOthers(name string) bool {
-	for _, l := range k.lines {
+	for _, l := range k.lines { // any order: one is enough
 		if l.Name != name && l.ID.String() != k.predecessor {
 			return true
 		}

@@ -33,7 +33,7 @@ func (k *Keeper) Observe(s *Situation) {
 			isNeeded[p.Entry.Name] = true
 		}
 	}
-	for _, l := range k.lines {
+	for _, l := range k.lines { // any order: each line changes alone
 		l.matters = false
 	}
 	for _, st := range standings {
@@ -126,7 +126,7 @@ func (k *Keeper) followAbsent(s *Situation, l *line, st instances.Standing) {
 // sweep handles the lines of the instances that the table does not have, and the old ends.
 func (k *Keeper) sweep(s *Situation, isPresent map[string]bool) {
 	var ends []*line
-	for name, l := range k.lines {
+	for name, l := range k.lines { // any order: each line changes alone, and the ends are sorted below
 		switch {
 		case l.HasEnded && s.Now.Sub(l.Since) < EndsFor:
 			ends = append(ends, l)

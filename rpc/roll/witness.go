@@ -36,7 +36,7 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 			w.Newest, w.LearnedAt = m, at
 		}
 	}
-	for _, l := range k.lines {
+	for _, l := range k.lines { // any order: the highest one counts
 		if !k.isList && l.isUnshared(roster) && !l.isSelf(roster) {
 			w.Absent = max(w.Absent, l.ID.Prefix())
 		}

@@ -24,14 +24,17 @@ func TestEqualAndHashIncludeAllFieldsOfAnEntry(t *testing.T) {
 			f.Set(reflect.MakeSlice(f.Type(), 1, 1))
 		case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 			f.SetUint(f.Uint() + 1)
+		case reflect.Struct:
+			f.Field(0).SetUint(1)
 		default:
 			t.Fatalf("%s: this test does not know how to change a %v", typ.Field(i).Name, f.Kind())
 		}
 		if base.Equal(&other) || other.Equal(&base) {
 			t.Errorf("Equal ignores %s", typ.Field(i).Name)
 		}
-		// Each entry has Addresses, but the hash lacks them. Version changes with them.
-		if hashEntry(&base) == hashEntry(&other) && typ.Field(i).Name != "Addresses" {
+		// The hash must not change between releases, so it lacks the newer fields. Version changes with them.
+		isNewer := typ.Field(i).Name == "Addresses" || typ.Field(i).Name == "Condition"
+		if hashEntry(&base) == hashEntry(&other) && !isNewer {
 			t.Errorf("hash.Entry ignores %s", typ.Field(i).Name)
 		}
 	}
