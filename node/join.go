@@ -43,8 +43,8 @@ func (n *Node) followJoin(ctx context.Context) error {
 		searched := protocol.Searched{Done: verdict.Done, Open: open}
 		isFileWaiting, hadPeers := n.saver.Waits()
 		if isFileWaiting && verdict.Done && n.isOnlySeed(found, former) {
-			// A seed that returns after a month names nobody either. If its cluster is running, that needs some seconds
-			// to find it, and then knows that the file is stale.
+			// A seed that returns after a month names no other node either. If its cluster is running, that needs some
+			// seconds to find it, and then knows that the file is stale.
 			searched.NamesNobody = !hadPeers || up >= life.ResetAfter
 			searched.Done = searched.NamesNobody
 		}

@@ -131,8 +131,8 @@ func (s *Saver) Unused() []UnusedFile {
 	})
 }
 
-// MarkRestored notes beside a file that was set aside that its entries have been restored, so that no sidecar suggests
-// that again. The file keeps its name, because the operator may still need it. Any other file gets no mark.
+// MarkRestored leaves a mark next to a file that was set aside, so that no sidecar suggests its restore again. The file
+// keeps its name, because the operator may still need it. Any other file gets no mark.
 func MarkRestored(path string) {
 	if !strings.HasPrefix(filepath.Base(path), unusedName) {
 		return

@@ -99,14 +99,14 @@
 // # Old files
 //
 // Nodes remember a deletion for three days, so an older file could revive a key. But while all nodes are stopped,
-// nothing is deleted or forgotten. To tell the two cases apart, nodes exchange and save two dates (protocol.Origin):
+// nothing is deleted or forgotten. To separate the two cases, nodes exchange and save two dates (protocol.Origin):
 // when the first of them started without a recent file, and the date of the newest old file that any of them had.
 //
 // For three days after it began, a cluster forgets nothing, so it knows all deletions of the three days before its
 // newest file. Meanwhile it accepts each file that is no older than that. An older cluster accepts none.
 //
-// A node decides when it has met a peer and is synced, or when discovery names nobody. So a node that was retired long
-// ago revives keys only if it decides before it meets any node that knows better.
+// A node decides when it has met a peer and is synced, or when discovery names no other node. So a node that was
+// retired long ago revives keys only if it decides before it meets any node that knows better.
 //
 // # Alternatives
 //

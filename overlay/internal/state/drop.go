@@ -11,7 +11,7 @@ import (
 // dropsFrom is the first protocol version whose nodes drop expired counters.
 const dropsFrom = 10
 
-// versions remembers what a member list says about the protocol versions.
+// versions remembers whether a member list has a node of the previous release.
 type versions struct {
 	roster      *protocol.Roster
 	hasPrevious bool

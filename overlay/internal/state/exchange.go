@@ -62,7 +62,7 @@ func (s *State) NeighborUp(id protocol.LinkID, out *protocol.Out) {
 }
 
 // greet sends the digest, and the origin even if there are no entries. A cluster that has forgotten all its entries
-// must still tell a late node that it has run meanwhile.
+// must still show a late node that it has run meanwhile.
 func (s *State) greet(id protocol.LinkID, out *protocol.Out) {
 	if s.sum() != 0 || s.hasOrigin {
 		out.Add(protocol.Send{Link: id, Msg: s.digestOf(s.sum(), false)})

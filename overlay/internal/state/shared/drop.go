@@ -95,5 +95,5 @@ func (s *Store) dropEnded() {
 			s.set(e, *e)
 		}
 	}
-	s.changes = slices.Delete(s.changes, reported, len(s.changes)) // applications were told at the expiry
+	s.changes = slices.Delete(s.changes, reported, len(s.changes)) // the expiry was reported
 }

@@ -153,7 +153,7 @@ func small() *Store {
 func TestExpiredKeysBlockOnlyTheirBucket(t *testing.T) {
 	for _, op := range []protocol.SharedOp{protocol.SharedPut, protocol.SharedMerge, protocol.SharedAdd} {
 		s, shortLived := small(), protocol.WriteShared{Op: op, Add: 1, Keep: time.Second}
-		s.DropOnlyIf(func() bool { return false }) // as beside a node of 0.16.0
+		s.DropOnlyIf(func() bool { return false }) // as with a member of 0.16.0
 		_, capacity, _ := fill(small(), someDay, "flags", protocol.WriteShared{Value: "on"}, 0)
 		now, keys, refused := fill(s, someDay, "rate", shortLived, time.Minute)
 		if d := s.Deleted(); refused != RefusedDeleted || len(d) != 1 || d[0] != (protocol.SharedDeleted{Bucket: "rate", Keys: keys, Bytes: s.Bytes(), Full: true}) {
