@@ -41,8 +41,8 @@ func (w *world) repair() (failed []*call) {
 	}
 }
 
-// followAdvice forgets the instances that the error of a call names, if it advises that and they are retired. If the error
-// blames the source, it restarts a sidecar that has old seeds for its gossip, because no reload applies those.
+// followAdvice forgets the instances that the error of a call names, if it advises that and they are retired. If the
+// error blames the source, it restarts a sidecar that has old seeds for its gossip, because no reload applies those.
 func (w *world) followAdvice(c *call) {
 	m := w.all[c.from]
 	if strings.Contains(c.failure(), "source "+byGossip) && !slices.Equal(m.joins, m.contacts) {
