@@ -113,7 +113,7 @@ func (n *Node) keepRoll(ctx context.Context) error {
 // folder that is not writable.
 func (n *Node) writeRoll(isLast bool) int {
 	keepFor := roll.EndsFor
-	if n.calls.Instances().List.IsRoll() {
+	if n.calls.Instances().ListIsRoll() {
 		keepFor = 0
 		// The list is the roll. The next sidecar only needs to know what the others are about to register.
 		if isLast && n.calls.PlansReturn() {

@@ -19,6 +19,8 @@ type Roll struct {
 	Ends map[string]End
 	// Knows has the prefixes of the IDs in both.
 	Knows map[uint32]bool
+	// SawSamples means that the sidecars before a recent restart had found out that their list returns samples.
+	SawSamples bool
 }
 
 // NoRoll is the roll of a node that remembers nothing.
@@ -57,6 +59,16 @@ func (e End) retires(entry *protocol.Entry) bool {
 
 // HasEnded reports whether the roll has the end of an instance.
 func (r *Roll) HasEnded(name string) bool { return r.Ends[name] != End{} }
+
+// ListIsRoll reports whether the list from discovery can stand in for the roll.
+//
+// All sidecars restart. Two of them get a first sample that lacks the third instance, and meet each other. Nothing
+// would show them that it exists, so samples need a roll.
+func (t *Table) ListIsRoll() bool { return t.List.HasAll() && !t.List.IsSample && !t.othersSeeSamples }
+
+// seesSamples reports whether a member knows that its list returns samples. Only a record that comes back shows that, so
+// a new node cannot know it yet.
+func seesSamples(m *protocol.Member) bool { return m.TakesPart() && m.Entry.Condition.SeesSamples }
 
 // withRecalled returns the members of the roster, and the recalled ones that it lacks or doubts.
 //

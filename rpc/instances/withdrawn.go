@@ -18,16 +18,12 @@ type Removal struct {
 
 // noteWithdrawn decides what a complete list shows about the members that it lacks.
 func (t *Table) noteWithdrawn(now time.Time) {
-	// Only a record that returns shows that DNS answers with samples. Until a new node has seen that, it would take
-	// each record that its next sample lacks for dropped. The older nodes know better.
-	isSample, hasAll := false, true
+	hasAll := true
 	for _, i := range t.byName {
-		if i.Member != nil && i.Member.TakesPart() {
-			isSample = isSample || (i.condition().SeesSamples && i.Member.Entry.ID != t.Roster.Self)
-			hasAll = hasAll && i.IsListed()
-		}
+		hasAll = hasAll && (i.IsListed() || i.Member == nil || !i.Member.TakesPart())
 	}
-	isSample = isSample && !t.List.IsSample
+	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
+	isSample := t.othersSeeSamples && !t.List.IsSample
 	isReliable := !isSample && !t.List.IsSample && t.List.Failing == ""
 	for _, i := range t.byName {
 		m := i.Member

@@ -24,10 +24,11 @@ type Keeper struct {
 	started     time.Time
 	predecessor string // the ID of the last sidecar whose applications have used this node's socket
 
-	lines   map[string]*line // by name
-	changes uint64           // see Changes
-	roll    *instances.Roll  // nil if it must be made again
-	isList  bool             // a complete list is the roll
+	lines      map[string]*line // by name
+	changes    uint64           // see Changes
+	roll       *instances.Roll  // nil if it must be made again
+	sawSamples bool             // see instances.Roll
+	isList     bool             // a complete list is the roll
 
 	gossip    gossip
 	learnedAt map[peer.ID]time.Time // of each member, see Witness
@@ -51,6 +52,7 @@ type line struct {
 func New(now time.Time, predecessor string, saved []Line, savedAt time.Time) *Keeper {
 	k := &Keeper{started: now, predecessor: predecessor, lines: map[string]*line{}, gossip: newGossip()}
 	for _, l := range saved {
+		k.sawSamples = k.sawSamples || l.SeesSamples
 		if l.Since.IsZero() { // it may restart too, so calls wait for it as if it had just left
 			l.Since, l.SeenAt = now, savedAt
 		}
@@ -99,7 +101,7 @@ func (k *Keeper) Roll() *instances.Roll {
 	if k.roll != nil {
 		return k.roll
 	}
-	k.roll = &instances.Roll{Ends: map[string]instances.End{}, Knows: map[uint32]bool{}}
+	k.roll = &instances.Roll{Ends: map[string]instances.End{}, Knows: map[uint32]bool{}, SawSamples: k.sawSamples}
 	for _, l := range k.lines { // any order: the list is sorted below
 		switch {
 		case l.HasEnded:
@@ -111,7 +113,7 @@ func (k *Keeper) Roll() *instances.Roll {
 		}
 		k.roll.Knows[l.ID.Prefix()] = true
 	}
-	if len(k.roll.Knows) == 0 {
+	if len(k.roll.Knows) == 0 && !k.sawSamples {
 		k.roll = instances.NoRoll
 	}
 	slices.SortFunc(k.roll.Recalled, func(a, b *protocol.Member) int { return cmp.Compare(a.Entry.Name, b.Entry.Name) })

@@ -165,13 +165,21 @@ func TestACompleteListIsTheRoll(t *testing.T) {
 func TestSamplesAreNoRoll(t *testing.T) {
 	w := newWorld(t)
 	a := w.start("a")
-	a.sees(w.sidecar("b", "m"))
+	b := w.sidecar("b", "m")
+	b.Entry.Condition.SeesSamples = true
+	a.sees(b)
 	a = a.restart()
 
 	a.list = contacts("a")
-	a.list.OnlyContacts, a.list.IsSample = false, true
+	a.list.OnlyContacts = false
+	a.wantLeftOut("b", "with a first sample, which looks whole")
 
-	a.wantLeftOut("b", "with a sample")
+	a.list.IsSample = true
+	a.wait(time.Hour)
+	a.wantLeftOut("b", "with a known sample")
+
+	a.list.IsSample = false
+	a.wantLeftOut("", "when the list has become whole")
 }
 
 func TestChangesOfAnEntryThatSelectorsIgnoreAreNotSaved(t *testing.T) {

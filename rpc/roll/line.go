@@ -34,6 +34,7 @@ type Line struct {
 	HasLeft     bool `json:"left,omitzero"`       // its sidecar has stopped in order, so no partition hides it
 	IsListed    bool `json:"listed,omitzero"`     // the static list of the node that saves the line has it
 	WasListed   bool `json:"was_listed,omitzero"` // see protocol.Condition
+	SeesSamples bool `json:"samples,omitzero"`    // likewise
 	HasEnded    bool `json:"ended,omitzero"`      // the line is an end
 	IsForgotten bool `json:"forgotten,omitzero"`  // see instances.End
 }
@@ -46,6 +47,7 @@ func lineOf(last, witness *protocol.Member) Line {
 		Addrs: e.Addrs, Zone: e.Zone, Tags: protocol.TagMap(e.Tags), Methods: witness.Entry.Handlers,
 		Groups: witness.Entry.Groups, OnlySubscribes: protocol.ConditionOf(witness).OnlySubscribes,
 		HasLeft: last.Status == protocol.StatusLeft, WasListed: protocol.ConditionOf(last).WasListed,
+		SeesSamples: e.Condition.SeesSamples,
 	}
 	if !last.TakesPart() {
 		l.Since = last.Since

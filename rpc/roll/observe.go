@@ -23,7 +23,10 @@ type Situation struct {
 
 // Observe brings the lines up to date. It takes time for each instance.
 func (k *Keeper) Observe(s *Situation) {
-	k.isList = s.Table.List.IsRoll()
+	k.isList = s.Table.ListIsRoll()
+	if k.sawSamples && s.Now.Sub(k.started) >= restart.ExpectedBack { // by now, the node has seen for itself
+		k.sawSamples, k.roll = false, nil
+	}
 	standings := slices.Collect(s.Table.Standings(s.Now))
 	// A sidecar that no application has reached depends on its predecessor. So does any other in its first seconds,
 	// because more applications may reconnect.
@@ -95,7 +98,7 @@ func (l *line) describes(st instances.Standing) bool {
 	return isSame && slices.Equal(was.Tags, now.Tags) && slices.Equal(was.Addrs, now.Addrs) &&
 		slices.Equal(l.Methods, st.Witness.Entry.Handlers) && slices.Equal(l.Groups, st.Witness.Entry.Groups) &&
 		l.OnlySubscribes == protocol.ConditionOf(st.Witness).OnlySubscribes &&
-		l.WasListed == protocol.ConditionOf(st.Last).WasListed
+		l.WasListed == protocol.ConditionOf(st.Last).WasListed && l.SeesSamples == now.Condition.SeesSamples
 }
 
 // followAbsent looks for the evidence that the table cannot have, because it lies before the start of this process.
