@@ -79,7 +79,7 @@ func (t *Table) withRecalled() []*protocol.Member {
 	for _, m := range t.Roll.Recalled {
 		known := t.Roster.Get(m.Entry.ID)
 		isUnknown := known == nil || known.Doubtful
-		if isUnknown && (!t.List.IsRoll() || t.byName[m.Entry.Name] != nil) {
+		if isUnknown && (!t.ListIsRoll() || t.byName[m.Entry.Name] != nil) {
 			members = append(members, m)
 		}
 	}
