@@ -29,16 +29,15 @@ type rollFile struct {
 	Keys []string `json:"keys,omitempty"`
 	Node string   `json:"node"`
 
-	SavedAt   time.Time   `json:"saved_at"`
-	ExpiresAt time.Time   `json:"expires_at"`
-	Lines     []roll.Line `json:"lines"`
+	SavedAt time.Time   `json:"saved_at"`
+	Lines   []roll.Line `json:"lines"`
 }
 
 const (
 	rollFormat   = 1
 	rollBytesMax = 64 << 20
-	// rollPerLine is the pause after a save for each line, so that a large cluster does not keep the disk busy.
-	rollPerLine = 5 * time.Millisecond
+	// rollPerMember is the pause before a save for each member, so that a large cluster does not keep the disk busy.
+	rollPerMember = 5 * time.Millisecond
 	// rollRenewal is the time after which a file is saved again, long before it expires.
 	rollRenewal = 24 * time.Hour
 )
@@ -73,7 +72,7 @@ func (n *Node) readRoll(served *servedFile) rpc.SavedRoll {
 		n.log.Warn("cannot read the roll of instances; other nodes will send theirs", "file", n.rollPath, "err", err)
 	case !n.owns(&saved):
 		n.log.Warn("ignoring the roll of instances, because another cluster has saved it", "file", n.rollPath)
-	case time.Now().Before(saved.ExpiresAt):
+	case time.Since(saved.SavedAt) < roll.EndsFor:
 		return rpc.SavedRoll{Lines: saved.Lines, At: saved.SavedAt}
 	}
 	return rpc.SavedRoll{}
@@ -95,8 +94,9 @@ func (n *Node) keepRoll(ctx context.Context) error {
 	}
 	renewal := time.NewTicker(rollRenewal)
 	defer renewal.Stop()
-	for lines := 0; idle.Sleep(ctx, restart.Notice+time.Duration(lines)*rollPerLine) == nil; {
-		lines = n.writeRoll(false)
+	for pause := restart.Notice; idle.Sleep(ctx, pause) == nil; {
+		n.writeRoll()
+		pause = restart.Notice + time.Duration(len(n.mesh.Roster().Members))*rollPerMember
 		select {
 		case <-n.calls.RollChanged():
 		case <-renewal.C:
@@ -104,26 +104,14 @@ func (n *Node) keepRoll(ctx context.Context) error {
 		}
 	}
 	if n.aborted.Err() == nil {
-		n.writeRoll(true)
+		n.writeRoll()
 	}
 	return nil
 }
 
-// writeRoll saves the roll, and returns the number of its lines. It ignores errors, because the entries already warn of a
-// folder that is not writable.
-func (n *Node) writeRoll(isLast bool) int {
-	keepFor := roll.EndsFor
-	if n.calls.Instances().ListIsRoll() {
-		keepFor = 0
-		// The list is the roll. The next sidecar only needs to know what the others are about to register.
-		if isLast && n.calls.PlansReturn() {
-			keepFor = restart.Arrival
-		}
-	}
-	var saved rpc.SavedRoll
-	if keepFor > 0 {
-		saved = n.calls.Roll()
-	}
+// writeRoll ignores errors, because the entries already warn of a folder that is not writable.
+func (n *Node) writeRoll() {
+	saved := n.calls.Roll()
 	switch {
 	case n.NameInUse(): // a failed start keeps the file of the previous process
 	case len(saved.Lines) == 0:
@@ -131,8 +119,7 @@ func (n *Node) writeRoll(isLast bool) int {
 	default:
 		_ = saveJSON(n.rollPath, rollFile{
 			Format: rollFormat, Cluster: n.cfg.Cluster, Keys: n.fingerprints(), Node: n.mesh.Self().Name,
-			SavedAt: saved.At, ExpiresAt: saved.At.Add(keepFor), Lines: saved.Lines,
+			SavedAt: saved.At, Lines: saved.Lines,
 		})
 	}
-	return len(saved.Lines)
 }

@@ -83,11 +83,11 @@ type SavedRoll struct {
 
 // Roll returns the present roll.
 func (s *Service) Roll() (saved SavedRoll) {
-	at := s.rollSituation()
+	at, restarts := s.rollSituation(), s.PlansReturn()
 	s.rolls.update(func(k *roll.Keeper) {
 		at.Table = s.Instances()
 		k.Observe(at)
-		saved = SavedRoll{Lines: k.Lines(), At: at.Now}
+		saved = SavedRoll{Lines: k.Lines(restarts), At: at.Now}
 	})
 	return saved
 }

@@ -72,14 +72,14 @@ func seesSamples(m *protocol.Member) bool { return m.TakesPart() && m.Entry.Cond
 
 // withRecalled returns the members of the roster, and the recalled ones that it lacks or doubts.
 //
-// A complete list decides itself which instances exist. Next to one, a recalled sidecar only shows what the application
-// of its successor is about to register.
+// A complete list decides about the instances that it has had. Their recalled sidecars only show what the applications
+// of their successors are about to register.
 func (t *Table) withRecalled() []*protocol.Member {
 	members := slices.Clip(t.Roster.Members)
 	for _, m := range t.Roll.Recalled {
 		known := t.Roster.Get(m.Entry.ID)
 		isUnknown := known == nil || known.Doubtful
-		if isUnknown && (!t.ListIsRoll() || t.byName[m.Entry.Name] != nil) {
+		if isUnknown && (!t.ListIsRoll() || !m.Entry.Condition.WasListed || t.byName[m.Entry.Name] != nil) {
 			members = append(members, m)
 		}
 	}

@@ -213,6 +213,7 @@ func (w *cluster) happen(event, name string) {
 		w.change(w.process(name), func(m *protocol.Member) { m.Since = w.now })
 	case "noted":
 		l := roll.Line{ID: peer.ID{0, byte(len(w.noted) + 1)}, Name: name, Methods: []string{method}, Since: w.now}
+		l.WasListed = true
 		if p := w.process(name); p != nil {
 			l.ID = p.member.Entry.ID
 		}

@@ -34,9 +34,7 @@ func (c *Call) Hear(k protocol.Known, elapsed time.Duration) {
 		c.unknown.last = k.Newest
 		c.unknown.add(c.Table, k.Newest)
 	}
-	if k.Absent != 0 && !c.Table.ListIsRoll() {
-		c.unknown.add(c.Table, k.Absent)
-	}
+	c.unknown.add(c.Table, k.Absent)
 }
 
 func (u *unknowns) add(table *instances.Table, prefix uint32) {

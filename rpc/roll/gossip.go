@@ -37,8 +37,8 @@ func newGossip() gossip { return gossip{isGreeted: map[peer.ID]bool{}, news: map
 
 // isUnshared reports whether the line is of an absent instance that another node's member list may not show. A node that
 // has never heard from a member that is down doubts that it has existed.
-func (l *line) isUnshared(roster *protocol.Roster) bool {
-	if l.recalled == nil {
+func (k *Keeper) isUnshared(l *line, roster *protocol.Roster) bool {
+	if l.recalled == nil || k.leavesToList(&l.Line) {
 		return false
 	}
 	m := roster.Get(l.ID)
@@ -55,23 +55,23 @@ func (k *Keeper) Sends(s *Situation, neighbors []peer.ID) (sends []Send) {
 	var fresh, greeted []peer.ID
 	for _, id := range neighbors {
 		switch m := roster.Get(id); {
-		case k.isList || m == nil || !m.TakesPart() || protocol.IsPrevious(m.Entry):
+		case m == nil || !m.TakesPart() || protocol.IsPrevious(m.Entry):
 		case g.isGreeted[id]:
 			greeted = append(greeted, id)
 		default:
 			fresh = append(fresh, id)
 		}
 	}
-	isNews := func(l *line) bool { return g.news[l.Name] && (l.HasEnded || l.matters) }
+	isNews := func(l *line) bool { return g.news[l.Name] && (l.HasEnded || k.isUnshared(l, roster)) }
 	if len(greeted) > 0 && len(g.news) > 0 {
 		sends = appendSend(sends, greeted, Message{Lines: k.selected(isNews)})
 	}
 	if len(fresh) > 0 {
-		isWanted := func(l *line) bool { return l.isUnshared(roster) || isNews(l) }
+		isWanted := func(l *line) bool { return k.isUnshared(l, roster) || isNews(l) }
 		sends = appendSend(sends, fresh, Message{Lines: k.selected(isWanted)})
 	}
 	all := slices.Concat(greeted, fresh)
-	if len(all) > 0 && !g.hasEnds {
+	if len(all) > 0 && !g.hasEnds && !k.isList {
 		oldest := slices.MinFunc(all, func(a, b peer.ID) int {
 			return int(int64(roster.Get(a).Entry.Started) - int64(roster.Get(b).Entry.Started))
 		})
@@ -80,7 +80,7 @@ func (k *Keeper) Sends(s *Situation, neighbors []peer.ID) (sends []Send) {
 			sends = appendSend(sends, []peer.ID{oldest}, Message{WantsEnds: true})
 		}
 	}
-	if len(all) > 0 || k.isList {
+	if len(all) > 0 {
 		clear(g.news)
 	}
 	clear(g.isGreeted)
@@ -118,7 +118,7 @@ func (k *Keeper) Receive(now time.Time, roster *protocol.Roster, m Message) (rep
 		l.IsListed = false // lists differ between nodes
 		old := k.lines[l.Name]
 		switch {
-		case k.isList:
+		case k.leavesToList(&l):
 		case old != nil && old.HasEnded && !l.HasEnded && old.replaces(&l):
 			reply.Lines = append(reply.Lines, old.Line)
 		case !l.HasEnded && shows(roster, l.ID), old != nil && old.Since.IsZero(): // this node sees for itself

@@ -123,8 +123,10 @@ func (k *Keeper) Roll() *instances.Roll {
 // Changes returns a number that increases when Lines has changed in a way that is worth saving.
 func (k *Keeper) Changes() uint64 { return k.changes }
 
-// Lines returns the whole roll, sorted by name.
-func (k *Keeper) Lines() []Line { return k.selected(func(*line) bool { return true }) }
+// Lines returns the roll, sorted by name. It omits what a complete list has, unless the node is about to restart.
+func (k *Keeper) Lines(restarts bool) []Line {
+	return k.selected(func(l *line) bool { return restarts || !k.leavesToList(&l.Line) })
+}
 
 func (k *Keeper) selected(keeps func(*line) bool) (lines []Line) {
 	for _, name := range slices.Sorted(maps.Keys(k.lines)) {

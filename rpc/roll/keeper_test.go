@@ -122,7 +122,7 @@ func TestANodeWithANewNameEndsItsOldOne(t *testing.T) {
 	old := w.start("old")
 	n := w.start("new")
 
-	n.Keeper = New(w.now, old.self.Entry.ID.String(), old.Lines(), w.now)
+	n.Keeper = New(w.now, old.self.Entry.ID.String(), old.Lines(false), w.now)
 
 	n.wantLeftOut("", "in the folder of its predecessor")
 	if n.KnowsOthers("new") {
@@ -147,18 +147,19 @@ func TestASidecarOfThePreviousReleaseShowsWhatWasForgotten(t *testing.T) {
 	}
 }
 
-func TestACompleteListIsTheRoll(t *testing.T) {
+func TestACompleteListIsTheRollOfTheInstancesThatItHasHad(t *testing.T) {
 	w := newWorld(t)
-	a := w.start("a")
-	a.sees(w.sidecar("b", "m"))
+	a, listed := w.start("a"), w.sidecar("listed", "m")
+	listed.Entry.Condition.WasListed = true
+	a.sees(listed, w.sidecar("new", "m"))
 	a = a.restart()
 
 	a.list = contacts("a")
 	a.list.OnlyContacts = false
 
-	a.wantLeftOut("", "with the list")
-	if lines := a.Lines(); len(lines) != 1 {
-		t.Errorf("the roll has %v, want only a", lines)
+	a.wantLeftOut("new", "with the list")
+	if lines := a.Lines(false); len(lines) != 1 || lines[0].Name != "new" {
+		t.Errorf("the file has %v, want only the instance that the list has never had", lines)
 	}
 }
 
@@ -166,7 +167,7 @@ func TestSamplesAreNoRoll(t *testing.T) {
 	w := newWorld(t)
 	a := w.start("a")
 	b := w.sidecar("b", "m")
-	b.Entry.Condition.SeesSamples = true
+	b.Entry.Condition.SeesSamples, b.Entry.Condition.WasListed = true, true
 	a.sees(b)
 	a = a.restart()
 
@@ -216,11 +217,11 @@ func TestAYearOfDailyDeploymentsLeavesTheRollAtItsFirstWeeksSize(t *testing.T) {
 		a.sees(slices.Concat(old, next)...)
 		a.sees(next...)
 		if old = next; day == 7 {
-			firstWeek = len(a.Lines())
+			firstWeek = len(a.Lines(false))
 		}
 		w.now = w.now.Add(24 * time.Hour)
 	}
-	if got := len(a.Lines()); got != firstWeek || got != 8*nodes+1 {
+	if got := len(a.Lines(false)); got != firstWeek || got != 8*nodes+1 {
 		t.Errorf("the roll has %d lines, and had %d after a week; want %d", got, firstWeek, 8*nodes+1)
 	}
 }

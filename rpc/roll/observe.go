@@ -50,12 +50,20 @@ func (k *Keeper) Observe(s *Situation) {
 	k.sweep(s, isPresent)
 }
 
+// leavesToList reports whether a complete list decides about the instance of a line. Such a line only shows for a moment
+// what the application of a restarted sidecar is about to register.
+//
+// A list lags, so it can lack a machine that has just booted. If its only neighbor restarts then, nothing but the roll
+// knows that machine. So the list decides only about instances that it has had.
+func (k *Keeper) leavesToList(l *Line) bool { return k.isList && (l.IsListed || l.WasListed) }
+
 // follow updates the line of one instance.
 func (k *Keeper) follow(s *Situation, st instances.Standing, isNeeded bool) {
 	m, old := st.Last, k.lines[st.Last.Entry.Name]
 	hasEnded := st.HasEnded && !isNeeded
+	isLeftToList := k.isList && (st.IsListed || protocol.ConditionOf(m).WasListed)
 	switch {
-	case k.isList && (hasEnded || (!m.TakesPart() && s.Now.Sub(m.Since) >= restart.Arrival)):
+	case isLeftToList && (hasEnded || (!m.TakesPart() && s.Now.Sub(m.Since) >= restart.Arrival)):
 		if old != nil {
 			k.remove(old.Name)
 		}
@@ -106,8 +114,8 @@ func (k *Keeper) followAbsent(s *Situation, l *line, st instances.Standing) {
 	t := s.Table
 	// An operator stops a machine, removes it from the static list, and restarts the other sidecars. No process has seen
 	// the edit, but the saved line shows that the list had the machine. One that only restarts too is back by now.
-	wasRemoved := l.isSaved && l.IsListed && !st.IsListed && t.List.HasEntries() && s.HasMembers &&
-		s.Now.Sub(k.started) >= restart.Return
+	wasRemoved := l.isSaved && l.IsListed && !st.IsListed && t.List.OnlyContacts && t.List.HasEntries() &&
+		s.HasMembers && s.Now.Sub(k.started) >= restart.Return
 	isUnknown := t.Roster.Get(l.ID) == nil
 	// A container gets a new name and address with each start, and keeps its folder.
 	isRenamedSelf := isUnknown && l.ID.String() == k.predecessor
@@ -115,7 +123,7 @@ func (k *Keeper) followAbsent(s *Situation, l *line, st instances.Standing) {
 	hasExpired := isUnknown && !st.IsListed && s.Now.Sub(l.Since) >= cmp.Or(t.List.ForgetAfter, forgetAfter) &&
 		(l.HasLeft || s.HasMajority || t.List.ForgetAfter > 0)
 	switch {
-	case k.isList:
+	case k.leavesToList(&l.Line):
 	case wasRemoved, isRenamedSelf:
 		k.retire(s.Now, l.recalled.Entry)
 	case hasExpired, isUnknown && s.HasMembers && protocol.HasForgotten(t.Roster, cmp.Or(l.SeenAt, l.Since)):
@@ -136,7 +144,7 @@ func (k *Keeper) sweep(s *Situation, isPresent map[string]bool) {
 		case l.HasEnded:
 			k.remove(name)
 		case isPresent[name]:
-		case k.isList && (l.recalled == nil || s.Now.Sub(k.started) >= restart.Arrival):
+		case k.leavesToList(&l.Line) && (l.recalled == nil || s.Now.Sub(k.started) >= restart.Arrival):
 			k.remove(name)
 		case l.recalled == nil: // it has left the member list between two observations, which is no end
 			absent := l.Line

@@ -69,7 +69,7 @@ func (w *world) start(name string, saved ...Line) *node {
 }
 
 // restart kills a node, and starts the next one with its file.
-func (n *node) restart() *node { return n.w.start(n.self.Entry.Name, n.Lines()...) }
+func (n *node) restart() *node { return n.w.start(n.self.Entry.Name, n.Lines(false)...) }
 
 // sees sets the other members.
 func (n *node) sees(others ...*protocol.Member) *Situation {

@@ -37,7 +37,7 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 		}
 	}
 	for _, l := range k.lines { // any order: the highest one counts
-		if !k.isList && l.isUnshared(roster) && !l.isSelf(roster) {
+		if k.isUnshared(l, roster) && !l.isSelf(roster) {
 			w.Absent = max(w.Absent, l.ID.Prefix())
 		}
 	}
