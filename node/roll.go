@@ -53,6 +53,9 @@ func rollPath(folder, membersPath string) string {
 // readRoll returns what the previous process has saved. A sidecar of 0.16.0 has saved it in the other file.
 func (n *Node) readRoll(served *servedFile) rpc.SavedRoll {
 	if len(served.Members) > 0 {
+		for at := range served.Members {
+			served.Members[at].WasListed = true // as in that release, a complete list takes precedence
+		}
 		return rpc.SavedRoll{Lines: served.Members, At: served.LeftAt}
 	}
 	if n.rollPath == "" {
