@@ -55,6 +55,17 @@ func TestASidecarWithoutAnApplicationKeepsTheMethodsOfItsPredecessor(t *testing.
 	}
 }
 
+func TestAnEndInTheFirstSecondsAfterARestartIsSaved(t *testing.T) {
+	w := newWorld(t)
+	a := w.start("a")
+	a.sees(w.sidecar("b", "m"))
+	a = a.restart()
+
+	a.sees(w.ended(w.sidecar("b", "m")))
+
+	a.restart().wantLeftOut("", "after another restart")
+}
+
 func TestAnEndedInstanceCanBeginAgain(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.start("a"), w.sidecar("b", "m")

@@ -32,7 +32,8 @@ func (k *Keeper) Observe(s *Situation) {
 	// because more applications may reconnect.
 	isNeeded, isPresent := map[string]bool{}, map[string]bool{}
 	for _, st := range standings {
-		if p := st.Predecessor; p != nil && (st.Witness == p || s.Now.Sub(k.started) < restart.Arrival) {
+		p := st.Predecessor
+		if p != nil && !st.HasEnded && (st.Witness == p || s.Now.Sub(k.started) < restart.Arrival) {
 			isNeeded[p.Entry.Name] = true
 		}
 	}
