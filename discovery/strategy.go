@@ -75,6 +75,8 @@ type Partial struct {
 	// Unproven means that the other nodes of a sample have more likely been replaced. They only remain contacts.
 	// Otherwise they also count for the majority, until their members have left.
 	Unproven bool
+	// Declared means that the user has stated that the results are samples, so nothing that the members do refutes that.
+	Declared bool
 	// Truncated means that the nodes did not fit into the response. `starling check` shows a note.
 	Truncated bool
 	// Drawn is the number of nodes that the source has selected at random for a sample. It is zero if the selection may

@@ -58,10 +58,11 @@ func (r *registry) noteAbsent(now time.Time, source int, seen map[string]*record
 }
 
 // observeSample handles a whole result that may have only some nodes. It withdraws none, so they stay contacts.
-func (r *registry) observeSample(now time.Time, source int, seen map[string]*record, isProven bool) {
+func (r *registry) observeSample(now time.Time, source int, seen map[string]*record, sample *Partial) {
+	isProven := !sample.Unproven
 	r.sources[source].suspicion = suspicion{} // the suspicious result was not repeated
 	r.noteAbsent(now, source, seen)
-	isRefuted := r.returnsAreReuses(now, source, seen) && !r.sources[source].health.Truncated
+	isRefuted := r.returnsAreReuses(now, source, seen) && !sample.Truncated && !sample.Declared
 	r.sources[source].isPartial = isProven && !isRefuted
 	for _, rec := range r.sorted {
 		switch l := rec.by(source); {

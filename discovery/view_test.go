@@ -39,7 +39,7 @@ func TestWhatAnAddressCountsForAfterAResultLacksIt(t *testing.T) {
 }
 
 func TestAnAddressThatReturnsWithANewMemberProvesNoSamples(t *testing.T) {
-	for member, want := range map[string]int{"old": 2, "new": 1} {
+	for member, want := range map[string]int{"old": 2, "new": 1, "new, with sampling: always": 2} {
 		now := time.Now()
 		r := newRegistry(Default(), []Source{{Name: "dns"}})
 		r.up("old", hosts(1)[0].Addrs)
@@ -48,7 +48,7 @@ func TestAnAddressThatReturnsWithANewMemberProvesNoSamples(t *testing.T) {
 		r.end(now, "old", wentDown)
 		r.observe(now, 0, Partial{Candidates: hosts(1), Sample: true})
 		r.up(member, hosts(1)[0].Addrs)
-		r.observe(now, 0, Partial{Candidates: hosts(1), Sample: true})
+		r.observe(now, 0, Partial{Candidates: hosts(1), Sample: true, Declared: strings.HasSuffix(member, "always")})
 		if got := r.snapshot(now).Listed(); got != want {
 			t.Errorf("with the %s member, %d addresses count", member, got)
 		}

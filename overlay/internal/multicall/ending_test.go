@@ -208,6 +208,17 @@ func TestAMemberThatHasLeftIsReportedOnlyIfTheCallHadSelectedIt(t *testing.T) {
 	s.expect("the targets are the nodes 1 and 2", len(targets) == 2 && targets[0].Entry.Name == "n1")
 }
 
+func TestASelectedMemberThatHasBecomeDoubtfulStaysATarget(t *testing.T) {
+	s := linkedSingle(t, 3, 2)
+	known := &protocol.Roster{Members: slices.Clone(s.roster.Members)}
+	s.roster.Members[1] = &protocol.Member{Entry: known.Members[1].Entry, Status: protocol.StatusSuspect, Doubtful: true}
+
+	callAll(s, func(in *protocol.StartCall) { in.Known, in.KnownAt = known, s.now })
+
+	targets := latest[protocol.CallStarted](s).Targets
+	s.expect("the targets are the nodes 1 and 2", len(targets) == 2 && targets[0].Entry.Name == "n1")
+}
+
 func TestACallWithoutTargetsEndsAtOnce(t *testing.T) {
 	s := newSingle(t, 1)
 	callAll(s)
