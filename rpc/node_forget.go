@@ -14,7 +14,7 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
-// To leave the member list is no end of an instance. So whoever forgets a member also ends it on the roll.
+// To leave the member list is no end of an instance. So a node that forgets a member also ends it on the roll.
 
 // ForgetMethod is the built-in method with which a node ends instances on the rolls of all others. The request has the
 // names or IDs in JSON, and the reply the lines that a node has ended.

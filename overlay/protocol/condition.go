@@ -86,7 +86,7 @@ func (c Condition) WordsOfStop() string {
 	}
 }
 
-// Known names instances that a node knows, so that a caller can tell that its own view is old. Each number is the
+// Known names instances that a node knows, so that a caller can notice that its own view is old. Each number is the
 // result of peer.ID.Prefix, or 0.
 type Known struct {
 	Newest    uint32 // the living member that the node has learned of last
