@@ -40,7 +40,8 @@ func (n *Node) describeContacts() (role, whySeeds string) {
 	}
 }
 
-// fellowSeeds returns the seeds that the life cycle does not know, because their sources list only the nodes that respond.
+// fellowSeeds returns the seeds that the life cycle does not know, because their sources list only the nodes that
+// respond.
 func (n *Node) fellowSeeds() (seeds []string) {
 	for _, s := range n.sources {
 		if s.FellowSeeds != nil {

@@ -75,7 +75,8 @@ func (s *Service) ForgetWithdrawn(ctx context.Context, d members.Discovery, log 
 	}, log)
 }
 
-// checkRollMethods refuses the methods that change the roll to applications, because only an operator may end an instance.
+// checkRollMethods refuses the methods that change the roll to applications, because only an operator may end an
+// instance.
 func checkRollMethods(o *order) *api.Error {
 	method := o.call.Request.Method
 	if (method != ForgetMethod && method != RollMethod) || o.caller.Origin == method {

@@ -61,6 +61,10 @@ func (t *Table) TakenOver(selected *Instance) *Instance {
 func (t *Table) fold() {
 	var joined []*Instance
 	for _, m := range t.members {
+		if i := t.byName[m.Entry.Name]; m.Entry.Started > i.Member.Entry.Started && !protocol.ConditionOf(m).HasEnded() {
+			i.later = append(i.later, m)
+			t.successors = append(t.successors, i)
+		}
 		if m.Doubtful || (m.Unique && m.TakesPart()) {
 			continue
 		}
@@ -130,16 +134,21 @@ func (i *Instance) leavesApplication() bool {
 	return witness != nil && (witness != i.Member || !i.condition().HasEnded())
 }
 
-// inherits reports whether an instance matches a selector only with the methods and groups of its predecessor.
+// inherits reports whether an instance matches a selector only with the methods and groups of another of its sidecars.
 //
 // A restarted sidecar joins before its application has reconnected. If a call took its empty list of methods for the
 // truth, it would skip an application that never stopped. So the instance keeps the methods of its predecessor until an
 // application has registered, and at least until all of them have had the time.
+//
+// A node that was alone can also pass on a dead sidecar as alive. That one then stands for its name for some seconds,
+// although the next one already serves. So the methods of later sidecars count too.
 func (i *Instance) inherits(now time.Time, s *Selector) bool {
-	if !s.Predecessors || i.predecessor == nil || s.Match(i.Member.Entry) {
+	switch {
+	case !s.Predecessors || s.Match(i.Member.Entry):
 		return false
-	}
-	if i.witness() == i.Member && !i.isReconnecting(now) {
+	case slices.ContainsFunc(i.later, func(m *protocol.Member) bool { return s.Match(m.Entry) }):
+		return true
+	case i.predecessor == nil || (i.witness() == i.Member && !i.isReconnecting(now)):
 		return false
 	}
 	both := *i.Member.Entry

@@ -24,6 +24,10 @@ func TestANewSidecarStandsForTheMethodsOfItsLastPredecessor(t *testing.T) {
 	expect(t, "a later one saw the end", inherits(old, ended(stopped(4, "b")), heir), false)
 	expect(t, "the earlier one is listed later", inherits(old, stopped(2, "b"), heir), true)
 
+	second := doubted(alive(10, "b", "m"))
+	second.Second = true
+	expect(t, "a dead one still looks alive", inherits(alive(3, "b"), second), true)
+
 	s.Predecessors = false
 	expect(t, "the call is for a sample", inherits(old, heir), false)
 }

@@ -66,8 +66,8 @@ func (r *Roll) HasEnded(name string) bool { return r.Ends[name] != End{} }
 // would show them that it exists, so samples need a roll.
 func (t *Table) ListIsRoll() bool { return t.List.HasAll() && !t.List.IsSample && !t.othersSeeSamples }
 
-// seesSamples reports whether a member knows that its list returns samples. Only a record that comes back shows that, so
-// a new node cannot know it yet.
+// seesSamples reports whether a member knows that its list returns samples. Only a record that comes back shows that,
+// so a new node cannot know it yet.
 func seesSamples(m *protocol.Member) bool { return m.TakesPart() && m.Entry.Condition.SeesSamples }
 
 // withRecalled returns the members of the roster, and the recalled ones that it lacks or doubts.

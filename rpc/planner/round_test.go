@@ -88,7 +88,8 @@ func TestARoundNamesNoMoreTargetsThanTheWireAllows(t *testing.T) {
 		e := &protocol.Entry{ID: peer.ID{byte(n >> 8), byte(n)}, Name: fmt.Sprint("node-", n)}
 		roster.Members = append(roster.Members, &protocol.Member{Entry: e, Status: protocol.StatusAlive})
 	}
-	s := &Situation{Now: epoch, Table: instances.Compare(epoch, roster, &instances.List{}, instances.NoRoll), Stops: &instances.Stops{}}
+	table := instances.Compare(epoch, roster, &instances.List{}, instances.NoRoll)
+	s := &Situation{Now: epoch, Table: table, Stops: &instances.Stops{}}
 	c := &Call{Timeout: time.Second, Rolling: &Rolling{Size: 100, IsPercent: true}, Started: epoch}
 	c.Select(s, &protocol.StartCall{})
 

@@ -9,8 +9,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// The member list carries most of the roll. Neighbors exchange only the rest: the absent instances that a new node would
-// not learn of, and the ends that cancel them. So a healthy cluster sends nothing.
+// The member list carries most of the roll. Neighbors exchange only the rest: the absent instances that a new node
+// would not learn of, and the ends that cancel them. So a healthy cluster sends nothing.
 
 // Message is a request to a neighbor, or its reply.
 type Message struct {
@@ -35,8 +35,8 @@ type gossip struct {
 
 func newGossip() gossip { return gossip{isGreeted: map[peer.ID]bool{}, news: map[string]bool{}} }
 
-// isUnshared reports whether the line is of an absent instance that another node's member list may not show. A node that
-// has never heard from a member that is down doubts that it has existed.
+// isUnshared reports whether the line is of an absent instance that another node's member list may not show. A node
+// that has never heard from a member that is down doubts that it has existed.
 func (k *Keeper) isUnshared(l *line, roster *protocol.Roster) bool {
 	if l.recalled == nil || k.leavesToList(&l.Line) {
 		return false

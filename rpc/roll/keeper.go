@@ -38,7 +38,8 @@ type Keeper struct {
 type line struct {
 	Line
 
-	// recalled stands in for the sidecar where the member list lacks it. It is nil for an end, and while the sidecar lives.
+	// recalled stands in for the sidecar where the member list lacks it. It is nil for an end, and while the sidecar
+	// lives.
 	recalled *protocol.Member
 	// last is the member that the line was made of, or nil.
 	last *protocol.Member
@@ -167,8 +168,8 @@ func (k *Keeper) Forget(now time.Time, roster *protocol.Roster, nodes []string) 
 	return ends
 }
 
-// retire ends an instance for a reason that other nodes may not see, so they get the end. It returns nil if the roll has
-// a newer line.
+// retire ends an instance for a reason that other nodes may not see, so they get the end. It returns nil if the roll
+// has a newer line.
 func (k *Keeper) retire(now time.Time, e *protocol.Entry) *line {
 	end := k.adopt(now, endOf(now, e, true))
 	if end != nil {

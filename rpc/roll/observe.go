@@ -51,8 +51,8 @@ func (k *Keeper) Observe(s *Situation) {
 	k.sweep(s, isPresent)
 }
 
-// leavesToList reports whether a complete list decides about the instance of a line. Such a line only shows for a moment
-// what the application of a restarted sidecar is about to register.
+// leavesToList reports whether a complete list decides about the instance of a line. Such a line only shows for a
+// moment what the application of a restarted sidecar is about to register.
 //
 // A list lags, so it can lack a machine that has just booted. If its only neighbor restarts then, nothing but the roll
 // knows that machine. So the list decides only about instances that it has had.
@@ -95,7 +95,8 @@ func (k *Keeper) follow(s *Situation, st instances.Standing, isNeeded bool) {
 	}
 }
 
-// describes reports whether a line has all that is worth saving about an instance. Entries also change for other reasons.
+// describes reports whether a line has all that is worth saving about an instance. Entries also change for other
+// reasons.
 func (l *line) describes(st instances.Standing) bool {
 	if l.last == nil || st.Witness == nil {
 		return false

@@ -103,8 +103,8 @@ func (n *node) wantLeftOut(want, when string) {
 	}
 }
 
-// chain lets nodes see each other, and exchange messages with their neighbors in the list until none is left. It returns
-// the number of lines that they have sent.
+// chain lets nodes see each other, and exchange messages with their neighbors in the list until none is left. It
+// returns the number of lines that they have sent.
 func chain(nodes []*node, others ...*protocol.Member) (lines int) {
 	byID := map[peer.ID]*node{}
 	for _, n := range nodes {
