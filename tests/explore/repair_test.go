@@ -45,7 +45,8 @@ func (w *world) repair() (failed []*call) {
 // error blames the source, it restarts a sidecar that has old seeds for its gossip, because no reload applies those.
 func (w *world) followAdvice(c *call) {
 	m := w.all[c.from]
-	if strings.Contains(c.failure(), "source "+byGossip) && !slices.Equal(m.joins, m.contacts) {
+	blamesSource := strings.Contains(c.failure(), "source "+byGossip) || strings.Contains(c.failure(), "discovery names")
+	if w.discovery == byGossip && blamesSource && !slices.Equal(m.joins, m.contacts) {
 		w.stopSidecar(m)
 		w.awaitStops([]*machine{m})
 		w.startSidecar(m)
