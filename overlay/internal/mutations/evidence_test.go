@@ -48,9 +48,10 @@ var evidence = []wrongEvidence{
 		"static agent 3 1 0s often: cut 0 500ms, side-stop 1 100ms, side-start 1 500ms, heal 0 6s",
 	},
 	{
-		"address", "a successor by address ends an instance without being asked", "rpc/instances/judge.go",
-		"began.Named(next.Name) == nil", "false",
-		"static agent 3 1 0s often: cut rest 0s, new-name 1 1s",
+		"address", "a new sidecar at another address is a successor", "rpc/instances/absent.go",
+		"next := t.holders().SuccessorOf(m)",
+		"next := slices.MaxFunc(t.members, func(a, b *protocol.Member) int { return startOf(a).Compare(startOf(b)) })",
+		"seeds agent 3 1 0s often: side-stop 2 6s, add new 15s",
 	},
 	{
 		"samples", "DNS samples end an instance whose address they have", "rpc/instances/withdrawn.go",
