@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/instances"
 )
@@ -21,6 +22,10 @@ type unknowns struct {
 	last     uint32   // Known.Newest of the last reply; most have the same
 	named    []uint32 // by replies
 	answered []uint32 // they have results all the same, because the overlay knew them a moment before the table
+
+	// See noteMoved.
+	moved   []*protocol.Member
+	excused []peer.ID
 }
 
 // Hear takes what a node that has replied knows. elapsed is the time since the start of the call.
@@ -43,7 +48,21 @@ func (u *unknowns) add(table *instances.Table, prefix uint32) {
 	}
 }
 
-func (u *unknowns) noteResult(table *instances.Table, r *Result) {
+// noteMoved notes that a listed address has turned out to belong to a name that already has its result.
+//
+// A machine stops in order, and starts again at a new address. A caller that has stalled sees a sidecar that has left,
+// which it excuses, and an address without a member, for which it waits. When the new sidecar joins, the two are one
+// instance. But its result is about the old sidecar, and the new one has not run the call.
+func (u *unknowns) noteMoved(selected, current *instances.Instance) {
+	if selected.Member == nil && current.Member != nil {
+		u.moved = append(u.moved, current.Member)
+	}
+}
+
+func (u *unknowns) noteResult(table *instances.Table, r *Result, j Judgment) {
+	if j.IsExcused {
+		u.excused = append(u.excused, r.Node)
+	}
 	if !r.Node.IsZero() && (r.HasSucceeded || !r.IsExtra) && !table.Knows(r.Node.Prefix()) {
 		u.answered = append(u.answered, r.Node.Prefix())
 	}
@@ -52,6 +71,14 @@ func (u *unknowns) noteResult(table *instances.Table, r *Result) {
 // Overlooked returns why a call that has all its results may have missed an instance that other nodes know, or an empty
 // string. present returns the newest table.
 func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string {
+	for _, m := range c.unknown.moved {
+		isExcusedBefore := func(old *protocol.Member) bool {
+			return old.Entry.ID != m.Entry.ID && slices.Contains(c.unknown.excused, old.Entry.ID)
+		}
+		if slices.ContainsFunc(present().Processes(m.Entry.Name), isExcusedBefore) {
+			return m.Entry.Name + " has returned at another address, after the call had excused it; retry"
+		}
+	}
 	for _, prefix := range c.unknown.named {
 		if slices.Contains(c.unknown.answered, prefix) {
 			continue

@@ -49,3 +49,23 @@ func TestACallIsIncompleteIfANodeThatRepliedKnowsMoreThanTheCaller(t *testing.T)
 		}
 	}
 }
+
+func TestACallIsIncompleteIfTheInstanceThatItHasExcusedIsAtAnAddressThatItAwaits(t *testing.T) {
+	for _, isExcused := range []bool{true, false} {
+		w := &cluster{now: epoch}
+		w.happen("members", "a")
+		w.happen("members", "b")
+		w.happen("list", "x")
+		call := &Call{Table: w.instances()}
+		address, old := call.Table.Named(addressOf("x")), w.process("b").member
+
+		call.Count(&Result{Node: old.Entry.ID, Name: "b"}, Judgment{IsExcused: isExcused})
+		w.now = w.now.Add(time.Second)
+		w.happen("move", "b@x")
+		call.unknown.noteMoved(address, w.instances().Current(address))
+
+		if got := call.Overlooked(w.now, w.instances); (got != "") != isExcused {
+			t.Errorf("excused: %t; got %q", isExcused, got)
+		}
+	}
+}

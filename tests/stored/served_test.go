@@ -2,6 +2,7 @@ package stored
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -113,13 +114,8 @@ func passesOnTheAddresses(t *testing.T, s sample) {
 
 	c.Sleep(time.Second)
 	n.Stop()
-	text, err := os.ReadFile(n.Socket() + ".served")
-	check(t, err)
-	if string(text) == s.read("served") {
-		t.Fatal("the node has not written the file again")
-	}
-	wantPart(t, "the next file", string(text), `"addresses":["10.0.0.2:7827"]`)
-	wantPart(t, "the next file", string(text), `"groups":["carts"]`)
+	wantPart(t, "the roll", readRoll(t, n), `"addresses":["10.0.0.2:7827"]`)
+	wantPart(t, "the roll", readRoll(t, n), `"groups":["carts"]`)
 }
 
 // The worker for purge has not returned, so only the file can have made the node announce its recovery.
@@ -129,10 +125,12 @@ func knowsTheNamedRecovery(t *testing.T, s sample) {
 
 	c.Sleep(time.Second)
 	n.Stop()
-	text, err := os.ReadFile(n.Socket() + ".served")
+	wantPart(t, "the roll", readRoll(t, n), recovery.GroupOf("purge", "flush"))
+}
+
+func readRoll(t *testing.T, n *nodetest.Node) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(n.Dir(), "roll"))
 	check(t, err)
-	if string(text) == s.read("served") {
-		t.Fatal("the node has not written the file again")
-	}
-	wantPart(t, "the next file", string(text), recovery.GroupOf("purge", "flush"))
+	return string(text)
 }
