@@ -64,7 +64,9 @@ func (r *Roll) HasEnded(name string) bool { return r.Ends[name] != End{} }
 //
 // All sidecars restart. Two of them get a first sample that lacks the third instance, and meet each other. Nothing
 // would show them that it exists, so samples need a roll.
-func (t *Table) ListIsRoll() bool { return t.List.HasAll() && !t.List.IsSample && !t.othersSeeSamples }
+func (t *Table) ListIsRoll() bool {
+	return t.List.HasAll() && !t.List.IsSample && !t.List.MaySample && !t.othersSeeSamples
+}
 
 // seesSamples reports whether a member knows that its list returns samples. Only a record that comes back shows that,
 // so a new node cannot know it yet.

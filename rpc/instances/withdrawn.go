@@ -24,7 +24,7 @@ func (t *Table) noteWithdrawn(now time.Time) {
 	}
 	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
 	isSample := t.othersSeeSamples && !t.List.IsSample
-	isReliable := !isSample && !t.List.IsSample && t.List.Failing == ""
+	isReliable := t.ListIsRoll() && t.List.Failing == ""
 	for _, i := range t.byName {
 		m := i.Member
 		if m == nil || i.IsListed() {

@@ -190,7 +190,10 @@ func TestSamplesAreNoRoll(t *testing.T) {
 	a.wait(time.Hour)
 	a.wantLeftOut("b", "with a known sample")
 
-	a.list.IsSample = false
+	a.list.IsSample, a.list.MaySample = false, true
+	a.wantLeftOut("b", "with sampling: always")
+
+	a.list.MaySample = false
 	a.wantLeftOut("", "when the list has become whole")
 }
 
