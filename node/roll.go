@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/base/userfile"
@@ -36,7 +37,7 @@ type rollFile struct {
 const (
 	rollFormat   = 1
 	rollBytesMax = 64 << 20
-	// rollPerMember is the pause before a save for each member, so that a large cluster does not keep the disk busy.
+	// rollPerMember is the pause after a save for each member, so that a large cluster does not keep the disk busy.
 	rollPerMember = 5 * time.Millisecond
 	// rollRenewal is the time after which a file is saved again, long before it expires.
 	rollRenewal = 24 * time.Hour
@@ -95,21 +96,32 @@ func (n *Node) keepRoll(ctx context.Context) error {
 	if n.rollPath == "" {
 		return nil
 	}
-	renewal := time.NewTicker(rollRenewal)
-	defer renewal.Stop()
-	for pause := restart.Notice; idle.Sleep(ctx, pause) == nil; {
+	// A start can still fail because the name is in use, and must keep the file of the running process.
+	_ = idle.Sleep(ctx, restart.Notice)
+	for ctx.Err() == nil {
+		keys := n.fingerprints()
 		n.writeRoll()
-		pause = restart.Notice + time.Duration(len(n.mesh.Roster().Members))*rollPerMember
-		select {
-		case <-n.calls.RollChanged():
-		case <-renewal.C:
-		case <-ctx.Done():
-		}
+		_ = idle.Sleep(ctx, time.Duration(len(n.mesh.Roster().Members))*rollPerMember)
+		n.awaitRollChange(ctx, keys)
 	}
 	if n.aborted.Err() == nil {
 		n.writeRoll()
 	}
 	return nil
+}
+
+// awaitRollChange waits until the file that was saved with some fingerprints is outdated, or ctx ends. After a change
+// of the key, the next process would take it for that of another cluster.
+func (n *Node) awaitRollChange(ctx context.Context, keys []string) {
+	for began := time.Now(); slices.Equal(keys, n.fingerprints()) && time.Since(began) < rollRenewal; {
+		select {
+		case <-n.calls.RollChanged():
+			return
+		case <-ctx.Done():
+			return
+		case <-beat.Next(ctx, time.Second):
+		}
+	}
 }
 
 // writeRoll ignores errors, because the entries already warn of a folder that is not writable.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -70,7 +71,9 @@ func (t *Table) ListIsRoll() bool {
 
 // seesSamples reports whether a member knows that its list returns samples. Only a record that comes back shows that,
 // so a new node cannot know it yet.
-func seesSamples(m *protocol.Member) bool { return m.TakesPart() && m.Entry.Condition.SeesSamples }
+func seesSamples(now time.Time, m *protocol.Member) bool {
+	return m.Entry.Condition.SeesSamples && (m.TakesPart() || now.Sub(m.Since) < restart.ExpectedBack)
+}
 
 // withRecalled returns the members of the roster, and the recalled ones that it lacks or doubts.
 //

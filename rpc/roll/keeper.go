@@ -22,7 +22,7 @@ const (
 // Keeper has the roll of one node. It is not safe for concurrent use.
 type Keeper struct {
 	started     time.Time
-	predecessor string // the ID of the last sidecar whose applications have used this node's socket
+	predecessor string // the ID of this node's last sidecar, if that can have had another name
 
 	lines      map[string]*line // by name
 	changes    uint64           // see Changes

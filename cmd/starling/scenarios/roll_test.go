@@ -53,7 +53,6 @@ func TestTheRollOutlastsACrashOfAllSidecarsIfOneFolderDoes(t *testing.T) {
 		wantWords(t, "forget", w.must(w.Node(1), "forget node-4"), "node-4")
 		w.expectOutcome(w.Node(3), "all", "after it was forgotten on another node")
 
-		// The file of node-4 still has it, and none of the others has seen an end.
 		w.crashAll(w.Node(1), w.Node(2), w.Node(3))
 		w.expectOutcome(w.Node(1), "all", "after another crash")
 	})
@@ -88,6 +87,38 @@ func TestACopiedFolderDoesNotBringTheRollOfAnotherCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheRollOutlastsAChangeOfTheKey(t *testing.T) {
+	keyOf := map[string]string{"a": keys.New().Reveal(), "b": keys.New().Reveal()}
+	config := "security: {key: " + keyOf["a"] + "}"
+	inCluster(t, withSeed(2, &config), func(_ *testing.T, w world) {
+		for _, step := range []string{"key: $a, accept_key: $b", "key: $b, accept_key: $a", "key: $b"} {
+			config = "security: {" + os.Expand(step, func(name string) string { return keyOf[name] }) + "}"
+			for _, n := range w.Nodes() {
+				n.Reconfigure()
+			}
+			w.Sleep(reloadShows + spread)
+		}
+
+		w.crashAll(w.Node(1))
+
+		w.expectOutcome(w.Node(1), "unknown", "without node-2")
+	})
+}
+
+func TestASidecarDoesNotTakeAnotherOneInItsFolderForItsPredecessor(t *testing.T) {
+	inCluster(t, withSeed(2, new(string)), func(t *testing.T, w world) {
+		w.Sleep(spread)
+		w.Node(1).Kill()
+		w.Node(2).Kill()
+		check(t, os.Rename(w.Node(2).Socket()+".served", w.Node(1).Socket()+".served"))
+
+		w.Node(1).Start()
+		w.Sleep(10 * time.Second)
+
+		w.expectOutcome(w.Node(1), "unknown", "without node-2")
+	})
 }
 
 func TestADamagedRollIsReportedAndReplaced(t *testing.T) {
