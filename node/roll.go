@@ -101,7 +101,7 @@ func (n *Node) keepRoll(ctx context.Context) error {
 	for ctx.Err() == nil {
 		keys := n.fingerprints()
 		n.writeRoll()
-		_ = idle.Sleep(ctx, time.Duration(len(n.mesh.Roster().Members))*rollPerMember)
+		_ = idle.Sleep(ctx, restart.Notice+time.Duration(len(n.mesh.Roster().Members))*rollPerMember)
 		n.awaitRollChange(ctx, keys)
 	}
 	if n.aborted.Err() == nil {
