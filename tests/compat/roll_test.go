@@ -9,8 +9,7 @@ func (v version) serving(t *testing.T, name string, seed *sidecar) (s *sidecar, 
 	t.Helper()
 	config := settings{"state": settings{"folder": t.TempDir()}, "tuning": settings{"detection_factor": 30}}
 	if seed != nil {
-		source := settings{"kind": "static", "complete": false, "contacts": []string{seed.address}}
-		config["discovery"] = settings{"sources": []settings{source}}
+		config["discovery"] = seed.joining()["discovery"]
 	}
 	s = v.start(t, name, config)
 	_, stopApp = s.background(t, "handle", "upper", "--", "tr", "a-z", "A-Z")

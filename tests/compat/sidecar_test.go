@@ -65,7 +65,8 @@ func (s *sidecar) restartAs(t *testing.T, v version) {
 
 // joining returns the settings with which a sidecar finds s.
 func (s *sidecar) joining() settings {
-	return settings{"discovery": settings{"sources": []settings{{"kind": "static", "contacts": []string{s.address}}}}}
+	seed := settings{"kind": "static", "complete": false, "contacts": []string{s.address}}
+	return settings{"discovery": settings{"sources": []settings{seed}}}
 }
 
 func (s *sidecar) socket() string { return filepath.Join(s.dir, "api.sock") }

@@ -67,7 +67,7 @@ test('no result looks complete while discovery names a node that does not respon
   const silent = createServer(socket => socket.destroy()).listen(0, '127.0.0.1');
   await once(silent.unref(), 'listening');
   const contacts = [`127.0.0.1:${(silent.address() as AddressInfo).port}`];
-  await using agent = await Agent.start({}, [{ kind: 'static', contacts }]);
+  await using agent = await Agent.start({}, [{ kind: 'static', complete: false, contacts }]);
   await using app = await agent.started();
   await app.handle('m', () => 1);
   const options = { timeout: PATIENCE, retry: 'if_not_executed' } as const;
