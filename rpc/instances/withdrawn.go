@@ -18,12 +18,14 @@ type Removal struct {
 
 // noteWithdrawn decides what a complete list shows about the members that it lacks.
 func (t *Table) noteWithdrawn(now time.Time) {
-	hasAll := true
+	self := t.Roster.Get(t.Roster.Self)
+	hasAll := self == nil || self.TakesPart()
 	for _, i := range t.byName {
 		hasAll = hasAll && (i.IsListed() || i.Member == nil || !i.Member.TakesPart())
 	}
 	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
-	isSample := t.othersSeeSamples && !t.List.IsSample
+	// If none does yet, but the user expects samples, only a result with all living members can be whole.
+	isSample := (t.othersSeeSamples || (t.List.MaySample && !hasAll)) && !t.List.IsSample
 	isReliable := t.ListIsRoll() && t.List.Failing == ""
 	for _, i := range t.byName {
 		m := i.Member
