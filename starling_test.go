@@ -132,7 +132,7 @@ func TestOtherProcessesCanUseASocket(t *testing.T) {
 	}
 	for _, file := range must(os.ReadDir(".")) {
 		// The node can stop before it notices that the client has gone.
-		if file.Name() != "api.sock.served" && file.Name() != "api.sock.roll" {
+		if file.Name() != "api.sock.served" && file.Name() != "admin.sock.state" {
 			t.Errorf("%s is left", file.Name())
 		}
 	}

@@ -261,5 +261,9 @@ func goldens() []struct {
 	held.Result.Condition, held.Result.Known = &condition, protocol.Known{Newest: 0xa1a1a1a1, NewestAge: 900, Absent: 7}
 	held.Result.Waited, held.Result.WaitedForWorkers = time.Second, true
 	add("answer", Append(nil, protocol.Answer{ID: callID, Node: held.Node, Result: &held}))
+	origin := protocol.Origin{Began: 1700000000000, Newest: 1690000000000}
+	add("state_digest", Append(nil, protocol.StateDigest{Origin: origin}))
+	add("state_pull", Append(nil, protocol.StatePull{Origin: origin}))
+	add("state_replicas", Append(nil, protocol.StateReplicas{Origin: origin}))
 	return all
 }
