@@ -72,7 +72,7 @@ func (t *Table) ListIsRoll() bool {
 // seesSamples reports whether a member knows that its list returns samples. Only a record that comes back shows that,
 // so a new node cannot know it yet.
 func seesSamples(now time.Time, m *protocol.Member) bool {
-	return m.Entry.Condition.SeesSamples && (m.TakesPart() || now.Sub(m.Since) < restart.ExpectedBack)
+	return m.Entry.Condition.SeesSamples && (m.TakesPart() || now.Sub(m.Since) < restart.Arrival)
 }
 
 // withRecalled returns the members of the roster, and the recalled ones that it lacks or doubts.

@@ -26,7 +26,7 @@ func (t *Table) noteWithdrawn(now time.Time) {
 	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
 	// If none does yet, but the user expects samples, only a result with all living members can be whole.
 	isSample := (t.othersSeeSamples || (t.List.MaySample && !hasAll)) && !t.List.IsSample
-	isReliable := t.ListIsRoll() && t.List.Failing == ""
+	isReliable := !isSample && !t.List.IsSample && t.List.Failing == ""
 	for _, i := range t.byName {
 		m := i.Member
 		if m == nil || i.IsListed() {
@@ -44,7 +44,7 @@ func (t *Table) noteWithdrawn(now time.Time) {
 		// This node has started too late to see the entry, or has long forgotten it. So the member's own word counts.
 		// If the member is younger, this node's list may only be older than the member's.
 		hadTime := t.isOlder(m) || now.Sub(m.Since) >= protocol.RecentlyDown
-		isCovered := (m.Status == protocol.StatusDown && hasAll) || (i.condition().Leaves && t.List.IsWhole)
+		isCovered := (m.Status == protocol.StatusDown && hasAll) || (i.condition().Leaves && t.List.IsWhole && t.ListIsRoll())
 		mayBeWithdrawn := wasListed && isReliable && hadTime && isCovered
 		i.isWithdrawn = mayBeWithdrawn && t.List.At.After(m.Since)
 		t.NeedsNewerList = t.NeedsNewerList || (mayBeWithdrawn && !i.isWithdrawn)

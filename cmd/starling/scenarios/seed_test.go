@@ -86,8 +86,7 @@ func TestARetiredSeedCausesNoLastingLookups(t *testing.T) {
 
 func TestCallsNameTheMembersThatAreNotBackFromAJointRestart(t *testing.T) {
 	quick.SkipHeavy(t)
-	// Only an orderly stop leaves a note of the members that serve.
-	for lasts, end := range map[bool]func(*nodetest.Node){true: (*nodetest.Node).Stop, false: (*nodetest.Node).Kill} {
+	for _, end := range sidecarEnds {
 		inCluster(t, (&namedSeed{}).options(), func(t *testing.T, w world) {
 			w.Sleep(time.Minute)
 			late := w.Node(6)
@@ -98,7 +97,7 @@ func TestCallsNameTheMembersThatAreNotBackFromAJointRestart(t *testing.T) {
 				t.Errorf("during the restart: %+v", r)
 			}
 			w.Sleep(restart.Return)
-			if r := w.Node(1).Multicall(); (r.Err() != nil) != lasts || (len(r.LeftOut) > 0) != lasts {
+			if r := w.Node(1).Multicall(); r.Err() == nil || !slices.Equal(r.LeftOut, []string{"node-6"}) {
 				t.Errorf("after the restart: %+v", r)
 			}
 		})
