@@ -53,7 +53,7 @@ func TestASlipInTheValuesIsRefusedByName(t *testing.T) {
 		"config: {tuning: {peeers: 7}}", "config: {tuning: {peers: 99}}", "config: {listen: ':1'}", "config: {api: {socket: /tmp/s}}",
 		"config: {security: {insecure: true}}", "config: {discovery: {sources: [{kind: static, contcats: []}]}}",
 		"security: {certificates: {certManager: {issuer: {knd: Issuer}}}}", "ports: {http: 99999}",
-		"serviceAccount: {create: true}", `security: {acceptKeyEntry: ""}`,
+		"serviceAccount: {create: true}", "sidecar: {earlierConfigMaps: [a]}", `security: {acceptKeyEntry: ""}`,
 	} {
 		t.Run(slip, func(t *testing.T) {
 			newWorld(t, slip).refused(t, "values don't meet the specifications")

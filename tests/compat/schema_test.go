@@ -32,11 +32,7 @@ func TestChartValuesAndTemplatesAreKept(t *testing.T) {
 	begin(t)
 	const file = "charts/starling/values.schema.json"
 	for _, b := range schemaBreaks(t, old.read(t, file), current.read(t, file)) {
-		// The release has accepted this value only if it was empty, and its changelog has asked users to remove it.
-		const removed = "sidecar.earlierConfigMaps"
-		if b != "."+removed+" is missing" || !strings.Contains(current.read(t, "CHANGELOG.md"), "`"+removed+"`") {
-			t.Error(b)
-		}
+		t.Error(b)
 	}
 	// Users' charts include the templates that the README and the example name.
 	documented := old.read(t, "charts/starling/README.md") + old.read(t, "charts/example/templates/deployment.yaml")
