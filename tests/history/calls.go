@@ -91,9 +91,19 @@ func (c *checker) checkBatches(call Event) {
 		isRemoved := c.had(v.Name, 0, call.End, Removed)
 		return v.Name != call.Node && (isAway || isAddress || isRemoved || isNew(v.Name) || isNew(call.Node))
 	}
-	if !c.hasRightOrder(call, nil, results, mayBeMissing) {
-		c.violate(wrong, call)
+	if c.hasRightOrder(call, nil, results, mayBeMissing) {
+		return
 	}
+	// A sidecar that has announced its return has a place in a batch. If it is retired instead, it gets no result.
+	for _, removed := range c.Of(Removed) {
+		hasResult := slices.ContainsFunc(results, func(v client.NodeVerdict) bool { return v.Name == removed.Node })
+		place := client.NodeVerdict{Name: removed.Node, Excused: true, Stage: client.NotSent}
+		if !hasResult && c.had(removed.Node, call.Begin, call.End, Stopped) &&
+			c.hasRightOrder(call, nil, append(slices.Clip(results), place), mayBeMissing) {
+			return
+		}
+	}
+	c.violate(wrong, call)
 }
 
 // hasRightOrder reports whether the rest of the results can follow the first ones without a violation. They keep their
