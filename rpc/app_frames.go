@@ -46,7 +46,7 @@ func (a *App) receive(f *starlingv1.ClientFrame) *api.Error {
 		}
 		a.respond(&starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Registered{Registered: r}}, responseSize)
 	case *starlingv1.ClientFrame_Subscribe:
-		a.changeTopics(f.Subscribe)
+		a.subscribe(f.Subscribe)
 	case *starlingv1.ClientFrame_Hello:
 		return api.Errorf(api.BadFrame, "a session can have only one Hello")
 	default:
