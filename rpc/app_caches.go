@@ -10,6 +10,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/idle"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	"github.com/starlingmesh/starling/rpc/instances"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
@@ -144,7 +145,7 @@ func (a *App) announceCacheLocked(topic string, c *cache, f *cacheFacts) {
 		return
 	}
 	c.holders[a] = true
-	if s.courier.machine.Addresses().Has(topic) {
+	if delivery.AddressSet(s.courier.addresses()).Has(topic) {
 		return
 	}
 	noKeys := &starlingv1.Payload{ContentType: "application/json", Body: &starlingv1.Payload_Data{Data: []byte("[]")}}

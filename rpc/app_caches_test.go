@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/rpc/api"
+	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -97,7 +98,7 @@ func TestANodeHasPublishedToACacheBeforeItsFirstInvalidation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestService(t)
 		s.cacheApp(prices)
-		if !s.courier.machine.Addresses().Has(prices) {
+		if !delivery.AddressSet(s.courier.addresses()).Has(prices) {
 			t.Error("a crash of this node would cause no gap")
 		}
 	})
