@@ -5,6 +5,7 @@ App is for programs with threads, and starlingmesh.aio.App for asyncio. Both con
 starlingmesh.testing has clusters for tests.
 """
 
+from ._cache import Cache
 from ._json import configure_values
 from ._state_threads import Bucket, Mirror, Role
 from ._threads import App
@@ -33,6 +34,7 @@ __all__ = [
     "App",
     "AppError",
     "Bucket",
+    "Cache",
     "Conflict",
     "Conflicts",
     "Entries",
