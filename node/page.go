@@ -68,6 +68,10 @@ func (n pageNode) Look(ctx context.Context, poll page.Poll) (*page.View, error) 
 	pinged := asPing(poll, v.Members, v.Status.GetDraining())
 	findings := append(health.Findings(v.Status, list, pinged, 0), health.SourceFindings(v.Sources)...)
 	v.Findings = health.Named(health.ForPeople(findings, 0), slices.Concat(before, after), pinged)
+	if pinged.GetSummary().GetReplied() < v.Status.GetAlive() || v.Status.GetSuspect() > 0 {
+		// The poll has not asked some of the present members, or is older than a suspicion. It can still show a failure.
+		v.Findings = slices.DeleteFunc(v.Findings, func(f health.Finding) bool { return f.OK && f.Name == health.CheckPings })
+	}
 	return v, nil
 }
 

@@ -70,7 +70,11 @@ type Step struct {
 
 	Start   time.Time     // of a call
 	Targets int           // number of nodes, from CallStarted on
-	Budget  time.Duration // of a received request: the time until its deadline
+	Budget  time.Duration // the timeout of a call, or the time until the deadline of a received request
+
+	// Payload, MinReplies and Expect are those of the request in the steps of a call. Expect is at least MinReplies.
+	Payload            []byte
+	MinReplies, Expect int
 
 	// Node is the target in CallResult. Name is its name, and that of the caller in RequestReceived. It can be empty if the node is no longer
 	// a member.
@@ -86,9 +90,13 @@ type Step struct {
 	// was asked.
 	Stage, Application string
 	PID                uint32
+	// Code is that of the handler's error in CallResult. IsExcused and IsExtra are those of the NodeVerdict.
+	Code               string
+	IsExcused, IsExtra bool
 	// Outcome and Problem are those of the Summary in CallEnded, and Incomplete is that of the Snapshot. They are empty if
 	// the caller gets no summary.
 	Outcome, Problem, Incomplete string
+	Dropped                      []string // of the Summary
 }
 
 // callKey is the metadata key of the call ID. Applications do not get metadata whose names begin with "starling.".

@@ -2,6 +2,7 @@ package page
 
 import (
 	"encoding/json"
+	"hash/maphash"
 	"maps"
 	"math"
 	"slices"
@@ -12,11 +13,10 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/rpc"
-	"github.com/starlingmesh/starling/rpc/api"
 )
 
 const (
-	// callsMax is the maximum number of calls of each group that the page shows: calls that succeeded, and calls with a failure. So
+	// callsMax is the maximum number of calls of each group that the page shows: calls that succeeded, and calls that failed. So
 	// thousands of successful calls do not hide the one that failed.
 	callsMax = 50
 	// A share of the calls (see call.share) can add budgetCalls to the list within budgetTime. More would disappear
@@ -35,7 +35,7 @@ type Recorder struct {
 
 	mu      sync.Mutex       // guards the rest
 	running map[uint64]*call // by Step.Ref
-	ended   [2][]*call       // without and with a failure, the oldest first
+	ended   [2][]*call       // those that succeeded and those that failed, the oldest first
 	bytes   int              // of all calls
 	skipped unlisted
 }
@@ -58,15 +58,21 @@ type call struct {
 	Targets   int      `json:"targets"`
 	Count     int      `json:"count,omitempty"` // the number of messages of a batch
 	Error     string   `json:"error,omitempty"`
-	Outcome   string   `json:"outcome,omitempty"` // of a call that has failed
+	Outcome   string   `json:"outcome,omitempty"` // empty for a call to one node
 	Problem   string   `json:"problem,omitempty"` // why the outcome is not `all`
 	Failed    bool     `json:"failed,omitempty"`
+	Retries   int      `json:"retries,omitempty"`
 	Results   []result `json:"results,omitempty"`
+
+	request    request
+	minReplies int
+	expect     int
+	incomplete string // why instances may have no result
 
 	key     string
 	end     time.Time
 	bytes   int
-	encoded json.RawMessage // set when a browser needs it; the other fields are then no longer needed
+	encoded json.RawMessage // set when a browser needs it
 }
 
 // result is the result of one node, or of one of its workers. A verdict that is missing is `replied`,
@@ -80,6 +86,9 @@ type result struct {
 	Executed string  `json:"executed,omitempty"`
 	Millis   float64 `json:"ms"`
 	Reason   string  `json:"reason,omitempty"`
+	Code     string  `json:"code,omitempty"` // of the handler's error
+	Excused  bool    `json:"excused,omitempty"`
+	Extra    bool    `json:"extra,omitempty"` // the node joined during the call
 }
 
 func (r *Recorder) start() {
@@ -109,7 +118,7 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	}
 	if s.Type == rpc.CallRequested {
 		if !strings.HasPrefix(s.Method, "starling.") { // the page itself pings all members
-			c := &call{Method: strings.Clone(s.Method), Kind: s.Kind, Count: s.Count, Start: s.Start.UnixMilli(), key: "call/" + strconv.FormatUint(s.Ref, 10)}
+			c := newCall(s)
 			r.running[s.Ref] = c
 			r.grow(c, resultSize+len(c.Method))
 		}
@@ -123,21 +132,27 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	case rpc.CallStarted:
 		c.ID, c.Trace, c.Targets = strings.Clone(s.CallID()), strings.Clone(rpc.TraceID(s.Meta)), s.Targets
 	case rpc.CallResult:
-		one := result{Name: s.Name, Worker: s.Application, PID: s.PID, Millis: millis(s.Elapsed), Reason: s.Reason}
+		one := result{
+			Name: s.Name, Worker: s.Application, PID: s.PID, Millis: millis(s.Elapsed), Reason: s.Reason, Code: s.Code,
+			Excused: s.IsExcused, Extra: s.IsExtra,
+		}
 		if one.Name == "" {
 			one.Name = s.Node.Short()
 		}
 		if s.Verdict != "replied" {
 			one.Verdict, one.Executed, one.Stage = s.Verdict, s.Executed, s.Stage
-			c.Failed = c.Failed || s.Verdict != "delivered" && s.Verdict != "abandoned"
 		}
 		c.Results = append(c.Results, one)
-		r.grow(c, resultSize+len(s.Application)+len(s.Reason))
+		r.grow(c, resultSize+len(s.Application)+len(s.Reason)+len(s.Code))
 	case rpc.CallEnded:
 		c.end, c.Error = time.Now(), s.Reason
-		c.Millis, c.Failed = millis(c.end.Sub(s.Start)), c.Failed || s.Reason != ""
+		c.Millis = millis(c.end.Sub(s.Start))
 		c.Broadcast = c.Kind == "abcast" && c.ID == "" && s.Reason == "" // only CallStarted sets the ID
-		c.judge(s)
+		c.Outcome, c.Problem, c.incomplete = s.Outcome, s.Problem, s.Incomplete
+		if earlier := r.takeRetriedBy(c); earlier != nil {
+			c.continueFrom(earlier, s.Dropped)
+		}
+		c.judge()
 		r.grow(c, len(c.Problem))
 		if r.running[s.Ref] != nil { // otherwise it has exceeded the memory limit
 			delete(r.running, s.Ref)
@@ -147,16 +162,14 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	}
 }
 
-// judge records the outcome of a call. A call can fail although all its results are good, for example if it has left
-// out an instance. The outcome `some` alone is not a failure, because the caller may have needed only some replies.
-func (c *call) judge(ended *rpc.Step) {
-	c.Failed = c.Failed || ended.Outcome == api.OutcomeUnknown || ended.Outcome == api.OutcomeNone
-	if !c.Failed {
-		return
-	}
-	c.Outcome, c.Problem = ended.Outcome, ended.Problem
-	if !strings.Contains(c.Problem, ended.Incomplete) {
-		c.Problem += "; " + ended.Incomplete
+// payloadSeed is the seed for request.payload.
+var payloadSeed = maphash.MakeSeed()
+
+func newCall(s *rpc.Step) *call {
+	return &call{
+		Method: strings.Clone(s.Method), Kind: s.Kind, Count: s.Count, Start: s.Start.UnixMilli(),
+		request:    request{payload: maphash.Bytes(payloadSeed, s.Payload), start: s.Start, timeout: s.Budget},
+		minReplies: s.MinReplies, expect: s.Expect, key: "call/" + strconv.FormatUint(s.Ref, 10),
 	}
 }
 
@@ -241,7 +254,7 @@ func (r *Recorder) describe(s state) error {
 			if err := s.add(c.key, c); err != nil {
 				return err
 			}
-			c.encoded, c.Results = s[c.key], nil
+			c.encoded = s[c.key]
 		}
 		s[c.key] = c.encoded
 	}

@@ -112,6 +112,83 @@ func TestACallWithGoodResultsCanHaveFailed(t *testing.T) {
 	}
 }
 
+func TestAFailureThatDoesNotCountDoesNotFailACall(t *testing.T) {
+	for name, c := range map[string]struct {
+		request, second rpc.Step
+		outcome         string
+		wantFailed      bool
+	}{
+		"it counts":      {outcome: "some", wantFailed: true},
+		"it is excused":  {second: rpc.Step{IsExcused: true}, outcome: "all"},
+		"it has joined":  {second: rpc.Step{IsExtra: true}, outcome: "all"},
+		"enough replies": {request: rpc.Step{MinReplies: 1, Expect: 1}, outcome: "some"},
+		"too few":        {request: rpc.Step{MinReplies: 1, Expect: 2}, outcome: "some", wantFailed: true},
+	} {
+		r := &Recorder{}
+		r.start()
+		c.request.Type, c.request.Ref = rpc.CallRequested, 1
+		c.second.Type, c.second.Ref, c.second.Verdict = rpc.CallResult, 1, "rejected"
+
+		r.Observe(&c.request)
+		r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "first", Verdict: "replied"})
+		r.Observe(&c.second)
+		r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1, Outcome: c.outcome})
+
+		if got := slices.Concat(r.ended[:]...)[0]; got.Failed != c.wantFailed || got.Outcome != c.outcome {
+			t.Errorf("%s: the page shows %+v", name, got)
+		}
+	}
+}
+
+func TestOnlyARetryReplacesAFailedCall(t *testing.T) {
+	const pause = 20 * time.Millisecond
+	type attempt struct {
+		timeout       time.Duration
+		payload, node string
+	}
+	for name, c := range map[string]struct {
+		second   attempt
+		executed string
+		wantRows int
+	}{
+		"a retry":              {attempt{5*time.Second - pause, "a", "cart-2"}, "no", 1},
+		"a whole timeout":      {attempt{5 * time.Second, "a", "cart-2"}, "no", 2},
+		"another deadline":     {attempt{time.Second, "a", "cart-2"}, "no", 2},
+		"another payload":      {attempt{5*time.Second - pause, "b", "cart-2"}, "no", 2},
+		"another node":         {attempt{5*time.Second - pause, "a", "cart-1"}, "no", 2},
+		"the handler may have": {attempt{5*time.Second - pause, "a", "cart-2"}, "maybe", 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &Recorder{}
+			r.start()
+			r.Observe(&rpc.Step{
+				Type: rpc.CallRequested, Ref: 1, Start: time.Now(), Budget: 5 * time.Second, Payload: []byte("a"),
+			})
+			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "cart-1", Verdict: "replied"})
+			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "cart-2", Verdict: "down", Executed: c.executed})
+			r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1, Outcome: "some"})
+			time.Sleep(pause)
+
+			r.Observe(&rpc.Step{
+				Type: rpc.CallRequested, Ref: 2, Start: time.Now(), Budget: c.second.timeout, Payload: []byte(c.second.payload),
+			})
+			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 2, Name: c.second.node, Verdict: "replied"})
+			r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 2, Outcome: "all"})
+
+			rows, bytes := slices.Concat(r.ended[:]...), 0
+			for _, row := range rows {
+				bytes += row.bytes
+			}
+			if len(rows) != c.wantRows || bytes != r.bytes {
+				t.Fatalf("%s: %d rows with %d of %d bytes, want %d rows", name, len(rows), bytes, r.bytes, c.wantRows)
+			}
+			if c.wantRows == 1 && (rows[0].Failed || len(rows[0].Results) != 2 || rows[0].Retries != 1) {
+				t.Errorf("%s: got %+v, want a success on both nodes", name, rows[0])
+			}
+		})
+	}
+}
+
 func TestCallsHaveAMemoryLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r Recorder

@@ -72,10 +72,10 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 			}
 		case cause == checkDown && f.Name == health.CheckPartition:
 			first.Fix = f.Fix // it fits better than the advice for one node
-		case follows(f) && (f.What == whatMember || f.Name == health.CheckSuspects):
-			// It would only repeat the names.
 		case follows(f) && f.Name == health.CheckInstances:
-			first.Also = slices.Insert(first.Also, 0, f.Saw+"; "+f.Fix) // for example: calls leave them out
+			first.addInstances(f, cause == checkDown && !causes.failed[health.CheckPartition])
+		case follows(f) && f.Name == health.CheckSuspects:
+			// It would only repeat the names.
 		case f.Name == health.CheckMajority:
 			first.Also = slices.Insert(first.Also, 0, "This node has no majority: "+f.Fix)
 		case f.Name == health.CheckLinks:
@@ -90,6 +90,28 @@ func problems(v *View, nodes map[string]*health.NodeSample, now time.Time) []*pr
 		}
 	}
 	return list
+}
+
+// addInstances adds a finding about the instances of the members that the problem names. Its remedy fits their kind of
+// discovery, so it replaces the general advice if that is allowed.
+func (p *problem) addInstances(f health.Finding, mayReplace bool) {
+	replaces := mayReplace && !f.OK && p.Fix == downAdvice()
+	if replaces {
+		p.Fix = f.Fix
+	}
+	switch {
+	case f.What == whatMember: // it would only repeat the names
+	case replaces:
+		p.Also = slices.Insert(p.Also, 0, f.Saw)
+	default:
+		p.Also = slices.Insert(p.Also, 0, f.Saw+"; "+f.Fix)
+	}
+}
+
+// downAdvice returns the advice for the verdict `down`, in the form of a remedy.
+func downAdvice() string {
+	advice := strings.TrimSuffix(explanations()["down"][1], ".")
+	return strings.ToLower(advice[:1]) + advice[1:]
 }
 
 // heading returns the facts of a finding with their subject. `starling check` prints them after the condition, so they
@@ -181,26 +203,28 @@ func downFinding(members []*starlingv1.MemberEvidence, now time.Time) health.Fin
 	}
 	switch len(f.Nodes) {
 	case 0:
-		f.OK, f.Saw = true, "all members respond"
+		f.OK, f.Saw = true, "0 down"
 		return f
 	case 1:
 		f.Saw = f.Nodes[0] + " is down: " + reason
 	default:
 		f.Saw = fmt.Sprintf("%d members are down: %s", len(f.Nodes), human.List(f.Nodes, namesMax))
 	}
-	f.Fix = "check the machine and the log of the node, and start its sidecar again; if the node was removed, " +
-		"run `starling forget NODE`"
+	f.Fix = downAdvice()
 	return f
 }
 
 // nodeFindings returns a finding for each problem that other nodes have replied. This node has findings of its own.
 func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Finding {
 	names := map[string][]string{} // by problem
+	replied := 0
 	for _, n := range nodes {
+		if !n.Replied || n.ID == self {
+			continue
+		}
+		replied++
 		for _, p := range n.Problems {
-			if n.Replied && n.ID != self {
-				names[p] = append(names[p], n.Name)
-			}
+			names[p] = append(names[p], n.Name)
 		}
 	}
 	var findings []health.Finding
@@ -215,8 +239,8 @@ func nodeFindings(nodes map[string]*health.NodeSample, self string) []health.Fin
 			Fix: "run `starling check` on the node, and read its log",
 		})
 	}
-	if len(findings) == 0 {
-		return []health.Finding{{OK: true, What: whatOthers, Saw: human.Count(len(nodes), "node", "nodes")}}
+	if len(findings) == 0 && replied > 0 {
+		return []health.Finding{{OK: true, What: whatOthers, Saw: fmt.Sprintf("%d replied", replied)}}
 	}
 	return findings
 }

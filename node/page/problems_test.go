@@ -84,11 +84,12 @@ func TestOneEventIsOneProblem(t *testing.T) {
 		"this is cut off": {func(s *scene) { s.lose("down", 1, sceneSize-1) }, []string{"has no majority"}},
 		"calls leave out a pod": {func(s *scene) {
 			s.lose("down", 1, 1)
+			s.facts.Missing = nil // no list expects it
 			s.more = []health.Finding{{
 				Name: health.CheckInstances, What: "calls reach each instance", Nodes: []string{podName(1)},
-				Saw: "cart-01 was left out", Fix: "calls have the outcome unknown",
+				Saw: "cart-01 was left out", Fix: "retire it",
 			}}
-		}, []string{"cart-01 was left out; calls have the outcome unknown"}},
+		}, []string{"retire it [cart-01 was left out"}},
 		"a cut is injected": {func(s *scene) {
 			s.lose("down", 1, 2)
 			s.facts.Faults = []string{"cut cart-01,cart-02"}

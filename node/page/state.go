@@ -48,13 +48,16 @@ type summary struct {
 	Version string `json:"version"`
 	Alive   uint32 `json:"alive"`
 	Suspect uint32 `json:"suspect"`
+	Asked   bool   `json:"asked"` // the members were asked, so the findings include their problems
 }
 
 // describe returns what a browser needs to know, without calls.
-func describe(v *View, nodes map[string]*health.NodeSample) (state, error) {
+func describe(v *View, nodes map[string]*health.NodeSample, hasAsked bool) (state, error) {
 	s := state{}
 	facts := map[string]any{
-		"node":      summary{v.Cluster, v.Status.GetSelf().GetName(), v.Status.GetVersion(), v.Status.GetAlive(), v.Status.GetSuspect()},
+		"node": summary{
+			v.Cluster, v.Status.GetSelf().GetName(), v.Status.GetVersion(), v.Status.GetAlive(), v.Status.GetSuspect(), hasAsked,
+		},
 		"findings":  problems(v, nodes, time.Now()),
 		"seeds":     seedsNote(v.Findings),
 		"direct":    v.Status.GetViews().GetDirect(),
@@ -122,13 +125,14 @@ func statistics(view *health.View, members []*starlingv1.MemberEvidence, replies
 type event struct {
 	Now  int64                      `json:"now"`            // the clock of the node, in milliseconds since 1970
 	All  bool                       `json:"all,omitempty"`  // the event has the whole state
+	Last bool                       `json:"last,omitempty"` // the stream closes now, and the browser reconnects
 	Set  map[string]json.RawMessage `json:"set,omitempty"`  // new and changed facts
 	Drop []string                   `json:"drop,omitempty"` // keys of removed facts
 }
 
 // changes returns the event that leads from one state to another. If old is nil, it contains everything.
-func changes(old, now state) ([]byte, error) {
-	e := event{Now: time.Now().UnixMilli(), All: old == nil, Set: map[string]json.RawMessage{}}
+func changes(old, now state, isLast bool) ([]byte, error) {
+	e := event{Now: time.Now().UnixMilli(), All: old == nil, Last: isLast, Set: map[string]json.RawMessage{}}
 	for key, value := range now {
 		if before, known := old[key]; !known || !bytes.Equal(before, value) {
 			e.Set[key] = value

@@ -73,3 +73,37 @@ func TestTopicsListsOnlyTopicsToWhichTheUserMaySubscribe(t *testing.T) {
 		wantCode(t, "a call of the built-in method", err, "NOT_ALLOWED")
 	})
 }
+
+func TestTopicsReportsAnAbsentInstanceForAsLongAsItCounts(t *testing.T) {
+	for name, o := range map[string]nodetest.Options{
+		"a list": {Nodes: 3},
+		"seeds":  {Nodes: 3, Config: "discovery: {sources: [{kind: static, complete: false, contacts: [10.0.0.1:7827]}]}"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, o, func(t *testing.T, w world) {
+				_, err := w.Node(3).Client().Listen(t.Context(), "prices")
+				check(t, err)
+				w.Sleep(2 * spread)
+
+				w.Partition(w.Node(3))
+
+				for _, pause := range []time.Duration{20 * time.Second, time.Minute, 10 * time.Minute} {
+					w.Sleep(pause)
+					said, code := w.run(w.Node(1), "topics")
+					if code != term.Partial || strings.Contains(said, "no topic has") {
+						t.Errorf("%v later: exit code %d, want an incomplete list: %s", pause, code, said)
+					}
+					wantWords(t, "topics", said, "topics are missing from node-3")
+				}
+				wantWords(t, "the local topics", w.must(w.Node(1), "topics --local"), "no topic has a subscriber")
+				w.Node(3).Kill()
+				w.Heal()
+				w.must(w.Node(1), "forget node-3")
+				if o.Config == "" {
+					return // a listed instance counts until it is removed from the list
+				}
+				wantWords(t, "after forget", w.must(w.Node(1), "topics"), "no topic has a subscriber")
+			})
+		})
+	}
+}

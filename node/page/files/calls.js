@@ -1,10 +1,11 @@
 // The list of calls: for each a strip with one bar per node, and the results when it is open.
-import { clock, compare, count, duration, element, setRich, setText, sortable, svg, toggle, updateList } from './dom.js';
+import { clock, compare, count, duration, element, isInUse, setRich, setText, sortable, svg, toggle, updateList } from './dom.js';
 
 const usual = 10; // successful calls
 const usualFailures = 5; // of each method
 const resultsMax = 50; // of one call
 const namesMax = 3; // of one verdict in a closed row
+const labelsMax = 6; // in a closed row; handlers can return any number of error codes
 const lowest = 0.12; // height of the shortest bar
 
 const find = (id) => document.getElementById(id);
@@ -15,6 +16,9 @@ button.addEventListener('click', () => { showAll = !showAll; });
 
 const verdictOf = (r) => r.verdict ?? 'replied';
 
+// labelOf returns the word that stands for a result, with the code of the handler's error, as in "app_error exit_1".
+const labelOf = (r) => (r.excused ? 'excused' : [verdictOf(r), r.code].filter(Boolean).join(' '));
+
 // nameOf returns the node of a result, with its worker if the call has asked each one.
 function nameOf(r) {
   const worker = [r.worker, r.pid && `pid ${r.pid}`].filter(Boolean).join(', ');
@@ -23,6 +27,9 @@ function nameOf(r) {
 
 // kind returns the color and pattern of a verdict.
 function kind(r) {
+  if (r.excused) {
+    return 'excused';
+  }
   switch (verdictOf(r)) {
     case 'replied': case 'delivered': return 'good';
     case 'app_error': case 'abandoned': return 'warn';
@@ -33,12 +40,12 @@ function kind(r) {
 export function updateCalls({ call, skipped, verdicts }) {
   const list = find('call-list');
   // A call that the user has opened or focused stays, even if the sidecar has dropped it.
-  const held = new Map([...list.children].filter((e) => e.childElementCount > 1 || e.contains(document.activeElement)).map((e) => [e.id, e.call]));
+  const held = new Map([...list.children].filter(isInUse).map((e) => [e.id, e.call]));
   const all = [...new Map([...held, ...call])].sort(([, a], [, b]) => !a.failed - !b.failed || b.start - a.start);
   const shares = Map.groupBy(all, ([, c]) => (c.failed ? c.method : null));
   const newest = new Set([...shares].flatMap(([method, calls]) => calls.slice(0, method === null ? usual : usualFailures)));
   const few = all.filter((row) => newest.has(row) || held.has(row[0]));
-  updateList(list, (showAll ? all : few).map(([id, c]) => [id, { id, c }]), ({ id, c }) => Object.assign(create(c, verdicts), { id, call: c }));
+  updateList(list, (showAll ? all : few).map(([id, c]) => [id, { id, c }]), ({ id }) => create(id, verdicts), (item, { c }) => fill(item, c, verdicts));
   find('no-calls').hidden = all.length > 0;
   button.hidden = few.length === all.length;
   setText(button, showAll ? 'Show fewer calls' : `Show all ${all.length} calls`);
@@ -46,37 +53,43 @@ export function updateCalls({ call, skipped, verdicts }) {
   setText(find('skipped'), `${count(skipped.calls, 'more call is', 'more calls are')} not listed, of which ${skipped.failed.toLocaleString('en')} failed.`);
 }
 
-// create creates the element of a call that has ended. It never changes.
-function create(c, verdicts) {
-  const results = c.results ?? [];
-  results.forEach((r) => { r.order = sortable(nameOf(r)); });
-  results.sort((a, b) => compare(a.order, b.order));
-  const part = (name, ...children) => element('span', { class: name }, ...children);
-  const open = element('button', { type: 'button', class: 'call' },
-    part('time quiet', clock(c.start)), part('method', c.method), strip(results), part('outcome', c.failed ? part('bad', part('mark')) : '', outcome(c, results)), part('elapsed number', duration(c.ms)));
-  const item = element('li', {}, open);
-  toggle(open, () => item.append(details(c, results, verdicts)), () => item.lastChild.remove());
+// create creates the element of a call, and fill shows the call in it.
+function create(id, verdicts) {
+  const open = element('button', { type: 'button', class: 'call' });
+  const item = element('li', { id }, open);
+  toggle(open, () => item.append(details(item.call, verdicts)), () => item.lastChild.remove());
   return item;
 }
 
-// outcome counts the verdicts and names the nodes that failed, for example "3 replied, 1 down (node-4)".
-function outcome(c, results) {
+function fill(item, c, verdicts) {
+  if (item.call && item.call.retries === c.retries) {
+    return; // only a retry changes a call
+  }
+  item.call = c;
+  c.results ??= [];
+  c.results.forEach((r) => { r.order = sortable(nameOf(r)); });
+  c.results.sort((a, b) => compare(a.order, b.order));
+  const part = (name, ...children) => element('span', { class: name }, ...children);
+  item.firstChild.replaceChildren(
+    part('time quiet', clock(c.start)), part('method', c.method), strip(c.results),
+    part('outcome', c.failed ? part('bad', part('mark')) : '', setRich(element('span'), outcome(c))),
+    part('elapsed number', duration(c.ms)));
+  item.querySelector('.results')?.replaceWith(details(c, verdicts));
+}
+
+// outcome counts the results and names the nodes that failed, for example "outcome some: 3 replied, 1 down (node-4)".
+function outcome(c) {
   if (c.error) {
     return c.error;
   }
   if (c.broadcast) {
     return `${c.count > 1 ? `${c.count} messages ` : ''}sent without confirmation`;
   }
-  const byVerdict = new Map();
-  for (const r of results) {
-    if (!byVerdict.has(verdictOf(r))) {
-      byVerdict.set(verdictOf(r), []);
-    }
-    byVerdict.get(verdictOf(r)).push(r);
-  }
-  const describe = ([verdict, list]) => `${list.length} ${verdict}${kind(list[0]) === 'good' || verdict === 'abandoned' ? '' : ` (${names(list)})`}`;
-  const counts = [...byVerdict].sort((a, b) => b[1].length - a[1].length).map(describe).join(', ') || 'no target';
-  return c.outcome === 'unknown' ? `outcome unknown: ${counts}` : counts;
+  const describe = ([label, list]) => `${list.length} ${label}${kind(list[0]) === 'good' || label === 'abandoned' ? '' : ` (${names(list)})`}`;
+  const groups = [...Map.groupBy(c.results, labelOf)].sort((a, b) => b[1].length - a[1].length);
+  const more = groups.length > labelsMax ? ', and others' : '';
+  const counts = groups.slice(0, labelsMax).map(describe).join(', ') || 'no target';
+  return `${c.outcome ? `outcome ${c.outcome}: ` : ''}${counts}${more}${c.retries ? `, after ${count(c.retries, 'retry', 'retries')}` : ''}`;
 }
 
 function names(results) {
@@ -92,7 +105,7 @@ function strip(results) {
   const many = results.length > 60;
   const width = many ? 4 : 8;
   const slowest = Math.max(...results.map((r) => r.ms), 0.01);
-  const paths = { good: '', warn: '', bad: '' };
+  const paths = { good: '', excused: '', warn: '', bad: '' };
   results.forEach((r, i) => {
     const failed = kind(r) === 'bad';
     const h = failed ? height : height * Math.max(lowest, r.ms / slowest);
@@ -104,24 +117,24 @@ function strip(results) {
     ...Object.entries(paths).filter(([, d]) => d).map(([name, d]) => svg('path', { class: name, d })));
 }
 
-function details(c, results, verdicts) {
-  const order = { bad: 0, warn: 1, good: 2 };
+function details(c, verdicts) {
+  const { results } = c;
+  const order = { bad: 0, warn: 1, excused: 2, good: 3 };
   const sorted = [...results].sort((a, b) => order[kind(a)] - order[kind(b)] || b.ms - a.ms);
   const slowest = Math.max(...results.map((r) => r.ms), 0.01);
   const list = element('ul', {}, ...sorted.slice(0, resultsMax).map((r) => result(r, slowest)));
-  const failed = new Set(sorted.filter((r) => kind(r) !== 'good').map(verdictOf));
+  const failed = new Set(sorted.filter((r) => kind(r) !== 'good' && !r.excused).map(verdictOf));
   return element('div', { class: 'results' },
-    element('p', { class: 'quiet' }, `${c.kind} ${c.id ?? ''}${c.count > 1 ? `, a batch of ${c.count} messages` : ''}${c.trace ? `, trace ${c.trace}` : ''}`),
+    element('p', { class: 'quiet' }, `${c.kind} ${c.id ?? ''}${c.count > 1 ? `, a batch of ${c.count} messages` : ''}${c.retries ? `, ${count(c.retries, 'retry', 'retries')}` : ''}${c.trace ? `, trace ${c.trace}` : ''}`),
     c.problem ? explanation(`Outcome ${c.outcome}`, c.problem) : '',
     ...[...failed].filter((v) => verdicts[v]).map((v) => explanation(v, verdicts[v].join(' '))),
+    results.some((r) => r.excused) ? explanation('excused', 'The instance starts or stops, so its failure does not fail the call.') : '',
     list,
     sorted.length > resultsMax ? element('p', { class: 'quiet' }, `${sorted.length - resultsMax} more results are not listed.`) : '');
 }
 
 function explanation(verdict, text) {
-  const e = element('span');
-  setRich(e, text);
-  return element('p', {}, element('strong', {}, verdict), ': ', e);
+  return element('p', {}, element('strong', {}, verdict), ': ', setRich(element('span'), text));
 }
 
 function result(r, slowest) {
@@ -130,6 +143,12 @@ function result(r, slowest) {
   return element('li', {},
     element('span', {}, nameOf(r)),
     element('span', { class: 'track', 'aria-hidden': 'true' }, bar),
-    element('span', {}, element('strong', { class: kind(r) === 'good' ? '' : kind(r) }, verdictOf(r)), `${r.ms ? ` ${duration(r.ms)}` : ''}${r.executed ? `, executed: ${r.executed}` : ''}${r.stage ? `, stage: ${r.stage}` : ''}`),
-    r.reason ? element('span', { class: 'reason' }, r.reason) : '');
+    element('span', {}, element('strong', { class: kind(r) === 'good' ? '' : kind(r) }, labelOf(r)), `${r.excused ? `, ${verdictOf(r)}` : ''}${r.ms ? ` ${duration(r.ms)}` : ''}${r.executed ? `, executed: ${r.executed}` : ''}${r.stage ? `, stage: ${r.stage}` : ''}`),
+    r.reason ? reason(r) : '');
+}
+
+// reason shows why a node failed. Only in the sidecar's own texts do backticks mean code.
+function reason(r) {
+  const e = element('span', { class: 'reason' }, r.reason);
+  return verdictOf(r) === 'app_error' ? e : setRich(e, r.reason);
 }

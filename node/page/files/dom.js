@@ -30,12 +30,13 @@ export function setText(e, text) {
   }
 }
 
-// setRich does the same, and shows what is between backticks as code.
+// setRich does the same, and shows what is between backticks as code. It returns the element.
 export function setRich(e, text) {
   if (e.rich !== text) {
     e.rich = text;
     e.replaceChildren(...text.split('`').map((part, i) => (i % 2 ? element('code', {}, part) : part)));
   }
+  return e;
 }
 
 export function setClass(e, names) {
@@ -73,6 +74,24 @@ export function updateList(parent, items, create, update) {
   }
   if (focused !== document.activeElement && focused?.isConnected) {
     focused.focus({ preventScroll: true }); // its element was moved
+  }
+}
+
+// isInUse reports whether the user has opened or focused a row. Such a row stays in its list.
+export const isInUse = (row) => row.contains(document.activeElement) || row.querySelector('[aria-expanded="true"]') !== null;
+
+// keepInPlace calls a function that changes the page. It then scrolls so that the element with the focus, or else the
+// first open row in view, is where it was. Browsers do that only for what is at the top of the window.
+export function keepInPlace(change) {
+  const top = (e) => e.getBoundingClientRect().top;
+  const isInView = (e) => top(e) < innerHeight && (e.closest('li, tbody') ?? e).getBoundingClientRect().bottom > 0;
+  const anchor = [...document.querySelectorAll('main :focus'), ...document.querySelectorAll('[aria-expanded="true"]')].find(isInView);
+  const before = anchor && top(anchor);
+  change();
+  const moved = anchor?.checkVisibility() ? top(anchor) - before : 0;
+  if (Math.abs(moved) >= 1) {
+    document.body.style.minHeight = `${scrollY + moved + innerHeight}px`; // a short page could not scroll that far
+    scrollBy({ top: moved, behavior: 'instant' });
   }
 }
 

@@ -55,8 +55,11 @@ export function updateTopics({ topics = [], subscriptions = 0, truncated, incomp
   if (truncated) {
     text = `${count(subscriptions, 'subscription')}; these are the ${topics.length} busiest topics, and \`starling topics PREFIX\` finds others`;
   }
-  setRich(find('topics-text'), topics.length ? text : 'None. A topic appears here when it has a subscriber or a recent message, for example from `starling publish`.');
-  setText(find('topics-missing'), incomplete ? `Incomplete: ${incomplete}` : '');
+  const none = incomplete
+    ? 'The nodes that replied know no topic.'
+    : 'None. A topic appears here when it has a subscriber or a recent message, for example from `starling publish`.';
+  setRich(find('topics-text'), topics.length ? text : none);
+  setRich(find('topics-missing'), incomplete ? `Incomplete: ${incomplete}` : '');
 }
 
 export function updateBuckets({ count: all, largest }) {

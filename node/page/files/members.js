@@ -1,10 +1,11 @@
 // The table of members: those with a problem first, each with the evidence for its state.
-import { clock, compare, duration, element, setClass, setText, sortable, span, stateOf, time, toggle, updateList } from './dom.js';
+import { clock, compare, duration, element, isInUse, setClass, setRich, setText, sortable, span, stateOf, time, toggle, updateList } from './dom.js';
 
 const usual = 15; // rows, unless more members have a problem or the user wants to see more
 const step = 100; // how many rows the button adds; updates of many rows take time
 
 const find = (id) => document.getElementById(id);
+const table = find('members').querySelector('table');
 const button = find('more-members');
 let sorted = [];
 let more = 0; // rows that the user wants to see in addition
@@ -32,7 +33,6 @@ export function updateMembers({ member, stats }, now, changed) {
     const count = {};
     sorted.forEach(({ m }) => { count[stateOf(m.member)] = (count[stateOf(m.member)] ?? 0) + 1; });
     setText(find('members-count'), Object.entries(count).map(([status, n]) => `${n.toLocaleString('en')} ${status}`).join(', '));
-    const table = find('members').querySelector('table');
     for (const column of ['name', 'zone', 'version']) {
       const longest = sorted.reduce((most, { m }) => Math.max(most, m.member[column]?.length ?? 0), 0);
       table.classList.toggle(`no-${column}`, longest === 0);
@@ -43,10 +43,11 @@ export function updateMembers({ member, stats }, now, changed) {
   const matching = words.length ? sorted.filter(({ m }) => words.every((word) => searched(m.member).includes(word))) : sorted;
   const problems = matching.filter((row) => row.rank < 3).length;
   const shown = Math.min(matching.length, Math.max(usual, Math.min(problems, step)) + more);
-  const rows = matching.slice(0, shown).map((row) => [row.m.member.node_id, row]);
-  updateList(find('members').querySelector('table'), rows, create, (e, row) => fill(e, row, now));
+  const inUse = new Set([...table.tBodies].filter(isInUse).map((body) => body.m.member.node_id));
+  const rows = matching.map((row) => [row.m.member.node_id, row]).filter(([id], i) => i < shown || inUse.has(id));
+  updateList(table, rows, create, (e, row) => fill(e, row, now));
   setText(find('no-members'), matching.length ? '' : 'No member matches the filter.');
-  const hidden = matching.length - shown;
+  const hidden = matching.length - rows.length;
   button.hidden = hidden === 0;
   setText(button, `Show ${Math.min(step, hidden)} more of ${matching.length.toLocaleString('en')} members`);
 }
@@ -73,7 +74,7 @@ function fill(body, row, now) {
   setClass(state.firstChild, stateOf(m.member));
   setText(state.firstChild.lastChild, stateOf(m.member));
   setText(age, stateOf(m.member) === 'draining' ? '' : span(now - time(m.since))); // the start of a drain is not known
-  setText(evidence, explain(m, stats));
+  setRich(evidence, explain(m, stats));
   evidence.classList.toggle('warn', stateOf(m.member) === 'alive' && remarks(stats).length > 0);
   setText(zone, m.member.zone ?? '');
   setText(version, m.member.version ?? '');
@@ -130,7 +131,7 @@ function fillDetails(body) {
     Groups: m.member.groups?.join(', '),
     Tags: Object.entries(m.member.tags ?? {}).map((pair) => pair.join('=')).join(', '),
   };
-  list.replaceChildren(...Object.entries(facts).filter(([, text]) => text).flatMap(([name, text]) => [element('dt', {}, name), element('dd', {}, text)]));
+  list.replaceChildren(...Object.entries(facts).filter(([, text]) => text).flatMap(([name, text]) => [element('dt', {}, name), setRich(element('dd'), text)]));
 }
 
 // load returns the work of a node: what `starling top` shows.

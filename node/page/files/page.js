@@ -1,5 +1,5 @@
 // Receives the state of the cluster and passes changes to the parts of the page.
-import { clock, count, element, setClass, setRich, setText, span, time, updateList } from './dom.js';
+import { clock, count, element, keepInPlace, setClass, setRich, setText, span, time, updateList } from './dom.js';
 import { updateMembers } from './members.js';
 import { updateCalls } from './calls.js';
 import { updateBuckets, updateTopics } from './lists.js';
@@ -36,7 +36,7 @@ function receive(event) {
     changed.add(kind);
     facts[kind].delete(id);
   }
-  update();
+  keepInPlace(update);
 }
 
 function split(key) {
@@ -121,29 +121,31 @@ function updateHealth() {
 }
 
 function updateFindings() {
-  const { cluster, name, version, alive, suspect = 0 } = facts.node;
+  const { cluster, name, version, alive, suspect = 0, asked } = facts.node;
   setText(find('cluster'), cluster);
   setText(find('node'), `seen from ${name}, Starling ${version}`);
   const failed = facts.findings.filter((f) => !f.ok);
   const notes = facts.findings.filter((f) => f.ok && f.fix); // for example: nodes have different versions
   const passed = facts.findings.filter((f) => f.ok && !f.fix);
-  setClass(find('health'), failed.length ? 'bad' : 'good');
+  const calm = asked ? 'good' : ''; // until the members have replied, their problems are unknown
+  setClass(find('health'), failed.length ? 'bad' : calm);
   const disconnected = [...facts.stats.values()].filter((stats) => stats.disconnected).length;
   const working = disconnected
     ? `The sidecars work, but an application has disconnected on ${count(disconnected, 'node')}`
     : `The cluster is healthy: ${count(alive + suspect, 'member')}`;
-  setText(find('headline'), failed.length ? `The cluster has ${count(failed.length, 'problem')}` : working);
-  document.title = `${failed.length ? count(failed.length, 'problem') : 'well'} · ${cluster}`;
+  const [headline, title] = asked ? [working, 'healthy'] : ['Asking the members', 'asking'];
+  setText(find('headline'), failed.length ? `The cluster has ${count(failed.length, 'problem')}` : headline);
+  document.title = `${failed.length ? count(failed.length, 'problem') : title} · ${cluster}`;
   updateList(find('problems'), [...failed, ...notes].map((f, i) => [i, f]), () => element('li', {}, element('strong'), element('p'), element('p'), element('ul')), (e, f) => {
     setClass(e, f.ok ? 'note' : 'bad');
-    setText(e.children[0], f.saw);
+    setRich(e.children[0], f.saw);
     setText(e.children[1], f.ok ? '' : `Expected: ${f.what}.`);
     setRich(e.children[2], f.fix ? `${f.ok ? 'Note' : 'What to do'}: ${f.fix}.` : '');
     updateList(e.children[3], (f.also ?? []).map((text, i) => [i, text]), () => element('li'), setRich);
   });
   setText(find('passed'), `${count(passed.length, 'check')} passed`);
   updateList(find('checks'), passed.map((f, i) => [i, f]), () => element('li', { class: 'good' }, element('span', { class: 'mark' }), element('span')), (e, f) => {
-    setText(e.lastChild, `${sentence(f.what)}: ${f.saw}`);
+    setRich(e.lastChild, `${sentence(f.what)}: ${f.saw}`);
   });
 }
 
@@ -152,7 +154,7 @@ const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 function updateSources() {
   const sources = [...facts.source];
   find('no-sources').hidden = sources.length > 0;
-  setText(find('seeds'), facts.seeds ? `Note: ${facts.seeds}.` : '');
+  setRich(find('seeds'), facts.seeds ? `Note: ${facts.seeds}.` : '');
   const colors = { ok: 'good', failing: 'bad', suspicious: 'warn', starting: 'warn' };
   updateList(find('sources'), sources, () => element('li', {}, element('span', { class: 'mark' }), element('strong'), element('span')), (e, s) => {
     setClass(e, colors[s.state] ?? 'warn');
@@ -168,7 +170,7 @@ function updateSources() {
     if (s.state !== 'failing' && s.last_error) {
       text += `. Last error: ${s.last_error}`;
     }
-    setText(e.children[2], text);
+    setRich(e.children[2], text);
   });
 }
 
@@ -201,9 +203,17 @@ find('more-members').addEventListener('click', update); // after the listener in
 find('all-calls').addEventListener('click', () => { changed.add('call'); update(); });
 
 const events = new EventSource('events');
-events.addEventListener('error', lose);
+let reconnects = false; // the sidecar has closed the stream on purpose, because many tabs are open
+events.addEventListener('error', () => {
+  if (!reconnects) {
+    lose();
+  }
+  reconnects = false;
+});
 events.addEventListener('message', (e) => {
   clearTimeout(timer); // not an interval, which browsers slow down to once a minute in a hidden tab
   timer = setTimeout(lose, silence);
-  receive(JSON.parse(visibly(e.data)));
+  const event = JSON.parse(visibly(e.data));
+  reconnects = event.last;
+  receive(event);
 });

@@ -1,20 +1,13 @@
 package browser
 
 import (
-	"context"
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/chromedp/cdproto/emulation"
-	"github.com/chromedp/chromedp"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/tests/clustertest"
@@ -25,6 +18,8 @@ import (
 //	cd tests/e2e && go test ./browser -args -screenshots /tmp
 var screenshots = flag.String("screenshots", "", "write pictures of the page into this `folder`")
 
+var inFirefox = flag.Bool("firefox", false, "use Firefox instead of Chromium")
+
 // patience limits the time to wait for an event. Only a hang reaches it.
 const patience = clustertest.HangTimeout
 
@@ -33,10 +28,23 @@ var widths = []int64{360, 820, 1280}
 
 func TestMain(m *testing.M) { clustertest.Main(m) }
 
+// A driver controls the current tab of a browser. Its methods end the test if the browser fails.
+type driver interface {
+	navigate(url string)
+	// newTab opens an empty tab, which becomes the current one.
+	newTab()
+	// evaluate returns the value of an expression whose type is string.
+	evaluate(expression string) string
+	// typeKeys presses a key for each character. "\t" is the Tab key, and "\r" is Enter.
+	typeKeys(keys string)
+	setViewport(width, height int64)
+}
+
 // tab is a tab of a browser.
 type tab struct {
-	t   *testing.T
-	ctx context.Context
+	driver
+
+	t *testing.T
 
 	losesSidecar atomic.Bool // the test kills the sidecar, so network errors are expected
 
@@ -50,43 +58,28 @@ func visit(t *testing.T, url string) *tab {
 	if testing.Short() {
 		t.Skip("with -short, no browser is started")
 	}
-	program, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("there is no browser: install Debian's package chromium")
-	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WindowSize(1280, 900),
-		chromedp.WSURLReadTimeout(patience), chromedp.Flag("lang", "en"))
-	if os.Geteuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // Chromium's sandbox does not work for root
-	}
-	ctx, cancel := chromedp.NewExecAllocator(context.Background(), options...)
-	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewContext(ctx)
-	b := &tab{t: t, ctx: ctx}
-	messages := chromedp.Console(ctx)
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		for m, err := range messages {
-			if err != nil {
-				return // the browser has ended
-			}
-			if b.losesSidecar.Load() && strings.Contains(m.String(), "net::ERR_") {
-				continue
-			}
-			b.mu.Lock()
-			b.problems = append(b.problems, m.String())
-			b.mu.Unlock()
-		}
-	})
+	b := &tab{t: t}
 	t.Cleanup(func() {
-		cancel()
-		reading.Wait()
 		if len(b.problems) > 0 {
 			t.Errorf("the page caused errors in the browser:\n%s", strings.Join(b.problems, "\n"))
 		}
 	})
-	b.do(chromedp.Navigate(url))
+	if *inFirefox {
+		b.driver = startFirefox(t, b.noteProblem)
+	} else {
+		b.driver = startChromium(t, b.noteProblem)
+	}
+	b.navigate(url)
 	return b
+}
+
+func (b *tab) noteProblem(message string) {
+	if b.losesSidecar.Load() && strings.Contains(message, "net::ERR_") {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.problems = append(b.problems, message)
 }
 
 // visitCluster starts a cluster, and opens the page of its first node.
@@ -109,28 +102,14 @@ func mustRun(t *testing.T, w *clustertest.Cluster, n *localcluster.Node, args ..
 	return strings.TrimSpace(said)
 }
 
-func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
-	b.t.Helper()
-	run(b, chromedp.Steps(actions...))
-}
-
-// run returns the result of an action. If the action fails, the test ends.
-func run[T any](b *tab, action chromedp.Action[T]) T {
-	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
-	defer cancel()
-	result, err := chromedp.Run(ctx, action)
-	if err != nil {
-		text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string](`document.body.innerText`)) // the test fails anyway
-		b.t.Fatalf("%v; the page shows:\n%s", err, text)
-	}
-	return result
-}
-
 // wait waits until a JavaScript expression is true.
 func (b *tab) wait(condition string) {
 	b.t.Helper()
-	b.do(chromedp.Poll[chromedp.Void](condition, chromedp.WithPollingInterval(50*time.Millisecond), chromedp.WithPollingTimeout(patience)))
+	for end := time.Now().Add(patience); b.eval("Boolean("+condition+")") != "true"; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			b.t.Fatalf("%s stays false; the page shows:\n%s", condition, b.eval("document.body.innerText"))
+		}
+	}
 }
 
 // shows waits until the element has the text, and returns its whole text.
@@ -143,27 +122,12 @@ func (b *tab) shows(selector, text string) string {
 // eval returns the value of an expression as text.
 func (b *tab) eval(expression string) string {
 	b.t.Helper()
-	return run(b, chromedp.Evaluate[string]("String("+expression+")"))
+	return b.evaluate("String((" + expression + "))")
 }
 
-// picture writes screenshots at each width, light and dark, if -screenshots is set.
-func (b *tab) picture(name string) {
+// typeInto types a text into a field.
+func (b *tab) typeInto(selector, text string) {
 	b.t.Helper()
-	if *screenshots == "" {
-		return
-	}
-	for _, scheme := range []string{"dark", "light"} {
-		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
-		media := emulation.SetEmulatedMediaParams{Features: features}
-		if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
-			b.t.Fatal(err)
-		}
-		for _, width := range widths {
-			b.resize(width)
-			file := filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme))
-			if err := os.WriteFile(file, run(b, chromedp.FullScreenshot(100)), 0o600); err != nil {
-				b.t.Fatal(err)
-			}
-		}
-	}
+	b.eval(fmt.Sprintf("document.querySelector(%q).focus()", selector))
+	b.typeKeys(text)
 }

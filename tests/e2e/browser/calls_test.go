@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"testing"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
@@ -13,7 +14,7 @@ import (
 )
 
 func fail(context.Context, *client.Request) (client.Payload, error) {
-	return client.Payload{}, errors.New("the disk is full")
+	return client.Payload{}, &client.AppError{Code: "exit_1", Message: "the disk is full"}
 }
 
 // multicall calls a method from node-1. Failures of nodes are not errors.
@@ -74,11 +75,16 @@ func TestFailedCallsStayInView(t *testing.T) {
 	b.picture("calls")
 }
 
-func TestACallThatLeavesOutAnInstanceIsNotASuccess(t *testing.T) {
+func TestCallsAndListsReportAnAbsentInstanceUntilItIsForgotten(t *testing.T) {
 	w, b := visitCluster(t, localcluster.Options{Nodes: 3})
+	if _, err := w.Node(3).Client().Listen(t.Context(), "prices"); err != nil {
+		t.Fatal(err)
+	}
+	b.shows("#topics table", "prices")
 	w.Meet(w.Node(1), w.Node(3))
 	w.Node(3).Kill()
-	b.shows("#problems", "has the outcome unknown") // after a minute
+	b.shows("#problems", "have the outcome unknown") // after a minute
+	b.shows("#problems li p:nth-of-type(2)", "starling forget node-3")
 	b.shows("#headline", "The cluster has 1 problem")
 
 	multicall(t, w, localcluster.EchoMethod)
@@ -88,10 +94,15 @@ func TestACallThatLeavesOutAnInstanceIsNotASuccess(t *testing.T) {
 	b.press(".call", "outcome unknown")
 	b.shows(".results", "node-3")
 	b.shows(".results", "starling forget")
+	b.shows("#topics-missing", "topics are missing from node-3 (no sidecar)")
+	b.shows("#topics-text", "The nodes that replied know no topic")
+	b.wantNoBackticks()
 	b.picture("left-out")
 
 	mustRun(t, w, w.Node(1), "forget", "node-3")
 	b.shows("#headline", "The cluster is healthy: 2 members")
+	b.shows("#topics-text", "None.")
+	b.wait(`document.querySelector('#topics-missing').innerText === ''`)
 }
 
 func TestEachWorkerHasItsResult(t *testing.T) {
@@ -109,10 +120,91 @@ func TestEachWorkerHasItsResult(t *testing.T) {
 
 	multicall(t, w, "purge", client.AllApplications())
 
-	b.shows(".outcome", "1 app_error (node-1)")
+	b.shows(".outcome", "1 app_error exit_1 (node-1)")
 	b.press(".call", "1 replied")
 	b.shows(".results li:first-child", fmt.Sprintf("node-1 (broken, pid %d)", os.Getpid()))
+	b.shows(".results li:first-child", "app_error exit_1")
 	b.shows(".results li:first-child", "stage: finished")
 	b.shows(".results li:last-child", "node-1 (good, pid")
 	b.picture("workers")
+}
+
+// redCalls is an expression for the number of calls that are marked as failed.
+const redCalls = `document.querySelectorAll('.outcome .bad').length`
+
+func TestACallThatSucceededIsNotShownAsFailed(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 3})
+	w.Serve(w.Node(1), "broken", fail)
+	multicall(t, w, "broken")
+	b.shows(".outcome", "outcome none")
+
+	// A drained node is excused, and with min-replies, the caller needs only some nodes.
+	mustRun(t, w, w.Node(2), "drain")
+	b.shows("#members-count", "1 draining")
+	for range 70 {
+		mustRun(t, w, w.Node(1), "multicall", localcluster.EchoMethod, "hi", "--require", "serving")
+	}
+	w.Serve(w.Node(3), "rare", clustertest.Echo)
+	w.Await("a call with enough replies is listed", patience, func() error {
+		multicall(t, w, "rare", client.MinReplies(1))
+		if b.eval(rows("rare")) == "0" {
+			return errors.New("the list is busy")
+		}
+		return nil
+	})
+
+	b.eval(`document.querySelector('#all-calls').click()`)
+	if red := b.eval(redCalls); red != "1" || b.eval(rows("broken")) != "1" {
+		t.Errorf("%s calls are marked as failed, want only that of the method broken", red)
+	}
+	b.press(".call", "outcome all: 2 replied, 1 excused (node-2)")
+	b.shows(".results li:first-child", "excused, ")
+	b.picture("excused")
+}
+
+func TestARetriedCallHasOneRow(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 3})
+	mustRun(t, w, w.Node(2), "drain")
+	b.shows("#members-count", "1 draining")
+	var calling sync.WaitGroup
+	calling.Go(func() {
+		said, code := w.Run("multicall", localcluster.EchoMethod, "--retry", "if-not-executed", "--timeout", "5m",
+			"--socket", w.Node(1).Socket())
+		if code != 0 {
+			t.Errorf("exit code %d: %s", code, said)
+		}
+	})
+	b.press(".call", "retries")
+
+	mustRun(t, w, w.Node(2), "drain", "--undo")
+	calling.Wait()
+
+	b.shows(".outcome", "outcome all: 3 replied")
+	b.wait(`document.querySelectorAll('.results li').length === 3`)
+	if n, red := b.eval(rows(localcluster.EchoMethod)), b.eval(redCalls); n != "1" || red != "0" {
+		t.Errorf("the call has %s rows, of which %s are marked as failed", n, red)
+	}
+}
+
+func TestAnOpenRowAndTheFocusStayInPlace(t *testing.T) {
+	c := &crowd{size: 200}
+	p, url := servePage(t, c)
+	b := visit(t, url)
+	b.shows("#topics table", "cart-1")
+	c.call(p, 1)
+	b.press(".call", "cache.clear")
+	b.eval(`window.opened = document.activeElement, opened.scrollIntoView({ behavior: 'instant', block: 'center' })`)
+	const position = `opened.getBoundingClientRect().top`
+
+	// Each new call is listed above the open one. The members above the list change too.
+	for i, prepare := range []string{"0", "opened.blur()", "0"} {
+		b.eval(prepare)
+		before := b.eval(position)
+		c.call(p, uint64(i+2))
+		b.wait(fmt.Sprintf("%s === %d", rows("cache.clear"), i+2))
+
+		if b.eval(fmt.Sprintf("Math.abs(%s - %s) < 2", position, before)) != "true" {
+			t.Errorf("call %d has moved the open row from %s to %s px", i+2, before, b.eval(position))
+		}
+	}
 }

@@ -8,9 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
-
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -103,11 +100,11 @@ func TestThePageShowsWhatIsWrongInACluster(t *testing.T) {
 func (b *tab) press(selector, text string) {
 	b.t.Helper()
 	b.wait(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
-	b.do(chromedp.Evaluate[chromedp.Void](`document.activeElement.blur()`))
+	b.eval(`document.querySelector("nav a").focus({ preventScroll: true })`)
 	for range 100 {
-		b.do(chromedp.KeyEvent(kb.Tab))
+		b.typeKeys("\t")
 		if b.eval(`document.activeElement.matches("`+selector+`") && document.activeElement.innerText.includes("`+text+`")`) == "true" {
-			b.do(chromedp.KeyEvent(kb.Enter))
+			b.typeKeys("\r")
 			return
 		}
 	}

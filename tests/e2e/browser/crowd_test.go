@@ -122,21 +122,23 @@ func (c *crowd) call(p *page.Page, ref uint64) {
 	p.Calls.Observe(&s)
 }
 
-func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
-	if testing.Short() {
-		t.Skip("with -short, no browser is started")
-	}
-	c := &crowd{size: 500}
-	p := page.New(c, slog.New(slog.DiscardHandler))
+// servePage opens the page of a fake node, and returns its address.
+func servePage(t *testing.T, n page.Node) (*page.Page, string) {
+	t.Helper()
+	p := page.New(n, slog.New(slog.DiscardHandler))
 	var wg sync.WaitGroup
-	ctx, cancel := context.WithCancel(context.Background())
-	defer wg.Wait()
-	defer cancel()
-	wg.Go(func() { _ = p.Run(ctx) })
+	t.Cleanup(wg.Wait)
+	wg.Go(func() { _ = p.Run(t.Context()) })
 	url, err := p.Open(t.Context(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return p, url
+}
+
+func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
+	c := &crowd{size: 500}
+	p, url := servePage(t, c)
 	b := visit(t, url)
 	b.shows("#problems", "3 members are down")
 	b.shows("#problems", "cart-42: certificate: expires in 3 days")
@@ -169,7 +171,8 @@ func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
 
 	// CPU time does not depend on what else the machine does. A person notices a delay of 100 ms.
 	const updates = 8
-	if _, err := chromedp.Call(b.ctx, performance.Enable, performance.EnableParams{TimeDomain: "threadTicks"}); err != nil {
+	ticks := performance.EnableParams{TimeDomain: "threadTicks"}
+	if _, err := chromedp.Call(b.devTools().ctx, performance.Enable, ticks); err != nil {
 		t.Fatal(err)
 	}
 	shown := b.eval("performance.getEntriesByName('update').length")
@@ -185,7 +188,7 @@ func TestThePageIsSmoothWith500MembersAndShowsHostileTextAsText(t *testing.T) {
 // busy returns the CPU time that the page has used for scripts, layout and drawing.
 func (b *tab) busy() time.Duration {
 	b.t.Helper()
-	r, err := chromedp.Call(b.ctx, performance.GetMetrics, cdp.Empty{})
+	r, err := chromedp.Call(b.devTools().ctx, performance.GetMetrics, cdp.Empty{})
 	if err != nil {
 		b.t.Fatal(err)
 	}

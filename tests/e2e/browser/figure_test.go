@@ -28,7 +28,7 @@ func TestTheScreenshotOfTheReadmeIsTaken(t *testing.T) {
 		t.Fatalf("starling page: exit code %d: %s", code, url)
 	}
 	b := visit(t, strings.TrimSpace(url))
-	b.do(chromedp.EmulateViewport(1100, 1400))
+	b.setViewport(1100, 1400)
 	b.shows("#headline", "The cluster is healthy: 12 members")
 
 	w.Meet(nodes[0], nodes[3])
@@ -37,9 +37,9 @@ func TestTheScreenshotOfTheReadmeIsTaken(t *testing.T) {
 	// The first round trips include new connections and the browser's start, so the picture waits for later ones.
 	b.wait(`/\b[2-5]\d\ss\b/.test(document.querySelector("#members tbody").innerText)`)
 
-	bottom := run(b, chromedp.Evaluate[float64](`document.querySelector("#members").getBoundingClientRect().bottom`))
-	b.do(chromedp.EmulateViewport(1100, int64(bottom)+12))
-	if err := os.WriteFile(*figure, run(b, chromedp.CaptureScreenshot()), 0o600); err != nil {
+	bottom := run(b.devTools(), chromedp.Evaluate[float64](`document.querySelector("#members").getBoundingClientRect().bottom`))
+	b.setViewport(1100, int64(bottom)+12)
+	if err := os.WriteFile(*figure, run(b.devTools(), chromedp.CaptureScreenshot()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }

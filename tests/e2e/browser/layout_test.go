@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/chromedp/chromedp"
-
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 )
 
@@ -80,7 +78,23 @@ func TestThePageIsReadableWithLongNames(t *testing.T) {
 // resize changes the window's width, and waits until the page has been drawn again.
 func (b *tab) resize(width int64) {
 	b.t.Helper()
-	b.do(chromedp.EmulateViewport(width, 900))
+	b.setViewport(width, 900)
 	b.eval(`window.drawn = false, requestAnimationFrame(() => requestAnimationFrame(() => { window.drawn = true; }))`)
 	b.wait(`window.drawn`)
+}
+
+func TestTheColumnsOfTopicsAreReadableAtEachWidth(t *testing.T) {
+	_, url := servePage(t, &crowd{size: 5})
+	b := visit(t, url)
+	b.shows("#topics table", "cart-1, cart-2")
+
+	// The layout changes at 800 and 1024 px.
+	for _, width := range []int64{360, 800, 801, 830, 860, 1024, 1025, 1280} {
+		b.resize(width)
+
+		const narrowest = `Math.min(...[...document.querySelectorAll('#topics td:not(.number)')].map((e) => e.clientWidth))`
+		if b.eval(narrowest+" >= 150 && document.documentElement.scrollWidth <= innerWidth") != "true" {
+			t.Errorf("at %d px, a column has %s px, or the page scrolls sideways", width, b.eval(narrowest))
+		}
+	}
 }

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chromedp/chromedp"
-
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 )
 
@@ -27,7 +25,7 @@ func TestWithoutItsSidecarTheWholePageSaysSo(t *testing.T) {
 	// Nothing that redraws the page brings the old state back.
 	for _, action := range []func(){
 		func() { b.eval(`delete document.hidden, document.dispatchEvent(new Event('visibilitychange'))`) },
-		func() { b.do(chromedp.SendKeys("#filter", "node")) },
+		func() { b.typeInto("#filter", "node") },
 	} {
 		action()
 		banner := b.eval(`document.title + '\n' + document.querySelector('#health').innerText`)

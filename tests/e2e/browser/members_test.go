@@ -3,8 +3,6 @@ package browser
 import (
 	"testing"
 
-	"github.com/chromedp/chromedp"
-
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 )
 
@@ -44,7 +42,7 @@ func TestADrainedMemberIsMarkedAndFound(t *testing.T) {
 	b.shows("#members-count", "1 draining, 2 alive")
 	b.wait(`document.querySelectorAll('#graph .draining').length === 1`)
 
-	b.do(chromedp.SendKeys("#filter", "drain"))
+	b.typeInto("#filter", "drain")
 	b.wait(`document.querySelectorAll('#members tbody').length === 1`)
 	b.shows("#members tbody", "node-2")
 	b.shows("#members tbody .draining", "draining")

@@ -51,7 +51,11 @@ func Topics() *cobra.Command {
 
 func printTopics(w io.Writer, r *starlingv1.ListTopicsResponse) {
 	if len(r.GetTopics()) == 0 {
-		term.Fprintf(w, "no topic has a subscriber or a recent message\n")
+		text := "no topic has a subscriber or a recent message"
+		if r.GetIncomplete() != "" {
+			text = "the nodes that replied know no topic with a subscriber or a recent message"
+		}
+		term.Fprintf(w, "%s\n", text)
 		return
 	}
 	t := term.NewTable("topic", "subscribers", "published/s", "received/s", "dropped/s", "nodes")

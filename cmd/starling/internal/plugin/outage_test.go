@@ -3,6 +3,7 @@ package plugin
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -33,6 +34,8 @@ type cluster struct {
 	nodes map[string]string // the condition Ready by name; other nodes are forbidden
 	user  string            // in the kubeconfig
 	out   io.Writer         // replaces standard output
+
+	interrupt context.Context // ends the command as Ctrl-C does; it can be nil
 
 	outputs map[string]string // replaces the output of commands
 	lists   map[string]string // JSON by resource; other resources are forbidden
@@ -84,6 +87,9 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch dir, last := path.Split(r.URL.Path); {
 	case last == "exec":
 		c.exec(w, r, path.Base(dir))
+		return
+	case last == "portforward":
+		servePortForward(w, r)
 		return
 	case c.lists[last] != "":
 		body = json.RawMessage(c.lists[last])
@@ -178,7 +184,7 @@ func (c *cluster) run(line string) string {
 	if c.out != nil {
 		root.SetOut(c.out)
 	}
-	_ = root.Execute() // it prints the error
+	_ = root.ExecuteContext(cmp.Or(c.interrupt, c.t.Context())) // it prints the error
 	return out.String()
 }
 
