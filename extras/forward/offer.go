@@ -17,7 +17,7 @@ import (
 )
 
 // A node publishes each route as a group, so that every gateway knows it. The name of the group ends with a list of the
-// passed headers. Further items of the list begin with @, which an older gateway takes for headers that no request has.
+// passed headers. Further items of the list begin with @, which no header does.
 const (
 	timeoutItem = "@t"
 	healthItem  = "@h"
@@ -42,7 +42,7 @@ func (r *Route) groups() []string {
 		items, timeout = append(items, healthItem), cmp.Or(timeout, healthTimeout)
 	}
 	if timeout > 0 {
-		items = append(items, timeoutItem+timeout.String()) // an older gateway finds it only at the end
+		items = append(items, timeoutItem+timeout.String()) // gateways, also those of 0.16.0, read only the last item
 	}
 	head, list := api.ForwardGroup+r.Method+":", strings.ToLower(strings.Join(items, ","))
 	if r.Repeat {

@@ -106,12 +106,12 @@ func (m *Machine) setAside(v *view, a *audience, c *Call, i *instances.Instance)
 	if k.Callers[m.self.Name] == 0 && !k.coversOwn {
 		return false
 	}
-	standing := v.standing(&mark{Mark: missed, instance: i})
+	status := v.status(&mark{Mark: missed, instance: i})
 	a.absent = append(a.absent, &absentee{
-		instance: i, mark: k, added: a.calls, mayKeep: m.mayKeep(c, i), isAway: standing == Away,
+		instance: i, mark: k, added: a.calls, mayKeep: m.mayKeep(c, i), isAway: status == Away,
 	})
-	a.isFollowed[i.Name] = standing != unconcerned
-	if standing == Away {
+	a.isFollowed[i.Name] = status != unaffected
+	if status == Away {
 		a.wakeAt = v.now
 	}
 	return true

@@ -6,8 +6,8 @@
 // there for a call is marked when it appears (arrivals.go). For one that stays away, calls are only counted
 // (absent.go).
 //
-// Each node runs a [Machine] on the same marks. It judges what a mark waits for (standing.go), and derives which node
-// executes it and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an instance gets
+// Each node runs a [Machine] on the same marks. It derives the status of each instance (status.go), and which node
+// executes its recovery and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an instance gets
 // one recovery too many, and never one too few.
 //
 // If an instance allows it, the caller first tries to do without a mark: it keeps the missed requests and

@@ -25,8 +25,8 @@ type mark struct {
 	turn    // see turns.go
 
 	instance    *instances.Instance // as the last Step has seen it; nil if it is unknown
-	standing    Standing
-	standingAt  time.Time // when the standing began
+	status      Status
+	statusAt    time.Time // when the status began
 	startingAt  time.Time // when the instance was last seen starting
 	recoveredAt time.Time // when this node learned of the end of the last recovery
 
@@ -224,33 +224,33 @@ func (m *Machine) Step(now time.Time, table *instances.Table) (out []Output) {
 	return slices.Concat(out, m.writeHolds(now), m.closeAdopted())
 }
 
-// judge finds the instance of a mark and its standing, and closes a mark that is no longer needed under its key.
+// judge finds the instance of a mark and its status, and closes a mark that is no longer needed under its key.
 func (m *Machine) judge(v *view, k *mark) {
 	if !k.isOpen() {
-		k.standing = unjudged
+		k.status = notEvaluated
 		k.coversOwn = false
 		if k.hasSiblings() {
 			k.instance = v.find(&k.Mark) // so that all nodes agree on the one that merges them
 		}
 		return
 	}
-	was := k.standing
+	was := k.status
 	wasDeferred := k.isDeferred()
 	v.observe(k)
-	k.runsHere = k.standing == Reachable && m.executes(v, k)
+	k.runsHere = k.status == Reachable && m.executes(v, k)
 	// Only a node that is older than the pod knows this. A write of its own would look like a further miss, which is
 	// harmless only while no recovery can run.
-	if isCold(k.instance) && !k.IsCold && k.Callers[m.self.Name] > 0 && (k.isDirty || k.standing != Reachable) {
+	if isCold(k.instance) && !k.IsCold && k.Callers[m.self.Name] > 0 && (k.isDirty || k.status != Reachable) {
 		k.IsCold = true
 		k.isDirty = true
 	}
 	isRenamed := k.instance != nil && k.instance.Name != k.Instance
 	switch {
 	case k.isRunning():
-	case k.standing == deleted && was == unconcerned && k.stored == nil:
+	case k.status == deleted && was == unaffected && k.stored == nil:
 		k.Mark = Mark{Key: k.Key}
 		k.isDirty = false // no other node has heard of it
-	case k.standing == deleted && wasDeferred:
+	case k.status == deleted && wasDeferred:
 		k.Mark = k.storedMark
 		k.isDirty = false // if a forgotten instance returns, it counts as a newcomer
 	case isRenamed && (k.Callers[m.self.Name] > 0 || m.keeps(v, k)):
@@ -259,7 +259,7 @@ func (m *Machine) judge(v *view, k *mark) {
 		named.Instance = k.instance.Name
 		m.add(v.now, named)
 		k.close()
-	case k.standing == deleted && k.IsPod && v.hasPods && v.now.Sub(k.standingAt) >= dropAfter && m.keeps(v, k):
+	case k.status == deleted && k.IsPod && v.hasPods && v.now.Sub(k.statusAt) >= dropAfter && m.keeps(v, k):
 		// Only Kubernetes knows that an instance is gone for good. Other hidden marks expire.
 		k.close()
 	}
@@ -278,7 +278,7 @@ func (k *mark) isNeedless() bool {
 // shows reports whether this node shows a mark to operators. The callers do that. If none of them lives, one member
 // that stays does.
 func (m *Machine) shows(v *view, k *mark) bool {
-	if !k.isOpen() || !k.standing.isPending() {
+	if !k.isOpen() || !k.status.isPending() {
 		return false
 	}
 	if k.Callers[m.self.Name] > 0 || k.coversOwn {
@@ -297,7 +297,7 @@ func (m *Machine) report(v *view, k *mark) (out []Output) {
 		k.reported = Mark{}
 	case !k.isOpen(): // it has moved to the name of its instance
 		k.reported = Mark{}
-	case k.standing == deleted:
+	case k.status == deleted:
 		out = append(out, Dropped{before})
 		k.reported = Mark{}
 	default:
@@ -320,7 +320,7 @@ func (m *Machine) report(v *view, k *mark) (out []Output) {
 // Pending is a mark or a debt that concerns an operator.
 type Pending struct {
 	Mark
-	Standing  Standing
+	Status    Status
 	IsNote    bool // it is a normal part of a deployment or a scale-in
 	IsKept    bool // it counts requests that this node will repeat, and no recovery is due for them
 	IsDropped bool // by a complete list, so the mark matters only if the instance returns
@@ -336,13 +336,13 @@ func (m *Machine) Pending() (list []Pending) {
 			if d := m.debts[k.Key]; d != nil {
 				shown = shown.plus(d.postponed.Mark)
 			}
-			list = append(list, Pending{Mark: shown, Standing: k.standing, IsNote: k.isNote, IsDropped: k.isDropped})
+			list = append(list, Pending{Mark: shown, Status: k.status, IsNote: k.isNote, IsDropped: k.isDropped})
 		}
 	}
 	for _, d := range m.sortedDebts() {
 		if d.isShown && d.owed() > 0 {
 			list = append(list, Pending{
-				Mark: m.asMark(d), Standing: d.standing, IsNote: d.isNote, IsDropped: d.isDropped, IsKept: true,
+				Mark: m.asMark(d), Status: d.status, IsNote: d.isNote, IsDropped: d.isDropped, IsKept: true,
 			})
 		}
 	}

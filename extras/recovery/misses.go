@@ -84,10 +84,10 @@ func (m *Machine) FollowUps(now time.Time, c *Call, present *instances.Table) ma
 	}
 	for _, i := range m.missedBy(now, c, present, a) {
 		missed, isCovered := m.markOf(now, present.Roster, i, c.Method, c.AllApplications)
-		standing := v.standing(&mark{Mark: missed, instance: i})
+		status := v.status(&mark{Mark: missed, instance: i})
 		switch {
-		case !isCovered || standing == unconcerned:
-		case m.mayKeep(c, i) && (standing == Reachable || !m.isMarked(missed.Key)):
+		case !isCovered || status == unaffected:
+		case m.mayKeep(c, i) && (status == Reachable || !m.isMarked(missed.Key)):
 			followUps[i.Name] = api.FollowUpRepetition
 		default:
 			followUps[i.Name] = api.FollowUpRecovery

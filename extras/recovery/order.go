@@ -65,7 +65,7 @@ func (m *Machine) reloadsBefore(v *view, key Key) []*mark {
 }
 
 // isDue reports whether the instance of this reload can run it now. Repetitions wait for it.
-func (k *mark) isDue() bool { return k.standing == Reachable || k.standing == unjudged }
+func (k *mark) isDue() bool { return k.status == Reachable || k.status == notEvaluated }
 
 // holdsBack reports whether a flush waits for a reload. One that fails must not hold it back forever. But a flush that
 // overtakes it costs a second one, so it does that only if it has to.
@@ -97,7 +97,7 @@ func (m *Machine) ranTooEarly(now time.Time, c *Call, present *instances.Table) 
 	isAwaited := func(k *mark) bool {
 		// A call that waits for another instance can end long after this one has run it.
 		hasEndedMeanwhile := k.recoveredAt.After(c.Began)
-		return hasEndedMeanwhile || (k.isOpen() && !k.isBroken() && k.standing != unconcerned)
+		return hasEndedMeanwhile || (k.isOpen() && !k.isBroken() && k.status != unaffected)
 	}
 	for _, r := range c.Results {
 		i := present.Named(r.Name)

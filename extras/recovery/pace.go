@@ -59,7 +59,7 @@ func (m *Machine) isUrgent(k *mark) bool {
 		return true
 	case !k.isOpen():
 		return k.reported.isOpen()
-	case k.standing == unjudged:
+	case k.status == notEvaluated:
 		return k.Instance == m.self.Name || k.Callers[m.self.Name] > 0
 	default:
 		// In a deployment, most nodes wait for a turn. Slow steps notice in time that it comes near.

@@ -118,7 +118,7 @@ func TestTheOwnSettingOfAnInstanceHasPrecedence(t *testing.T) {
 	w.change("b", func(m *protocol.Member) { m.Entry.Groups = []string{api.ForwardGroup + "purge:@rwipe,"} })
 	w.purge("a b:no")
 	w.run(2 * time.Second)
-	if m := w.machines["a"].Pending(); len(m) != 1 || m[0].Recovery != "wipe" || m[0].Standing != Unserved {
+	if m := w.machines["a"].Pending(); len(m) != 1 || m[0].Recovery != "wipe" || m[0].Status != Unserved {
 		t.Errorf("pending: %+v", m)
 	}
 }

@@ -133,13 +133,13 @@ func (k *mark) absorb(now time.Time, all, news Mark) {
 // day, and the open mark in the state already asks for its recovery. The changes must still be written when the
 // instance returns or the entry closes: behind a partition, that recovery may have run before the last miss.
 func (k *mark) isDeferred() bool {
-	isGone := k.standing == Removed || k.standing == unconcerned
+	isGone := k.status == Removed || k.status == unaffected
 	return k.isDirty && k.isOpen() && isGone && k.storedMark.covers(k.Mark)
 }
 
 // awaitsWrite reports whether a mark has changes that the state should get. Each call to all nodes marks those of other
 // services. Such a mark stays here until it has an effect.
-func (k *mark) awaitsWrite() bool { return k.isDirty && k.standing != unconcerned && !k.isDeferred() }
+func (k *mark) awaitsWrite() bool { return k.isDirty && k.status != unaffected && !k.isDeferred() }
 
 // isUnshared reports whether the mark with a key has misses that the state should get, and still lacks.
 func (m *Machine) isUnshared(key Key) bool {
@@ -176,7 +176,7 @@ func (m *Machine) needsWrite(v *view, k *mark) bool {
 		return k.isDirty && !k.isRefused
 	}
 	pause := writeEvery
-	if k.isRefused || (k.isOpen() && k.standing != Reachable && k.storedMark.Callers[m.self.Name] > 0) {
+	if k.isRefused || (k.isOpen() && k.status != Reachable && k.storedMark.Callers[m.self.Name] > 0) {
 		pause = recountEvery
 	}
 	switch {
@@ -187,7 +187,7 @@ func (m *Machine) needsWrite(v *view, k *mark) bool {
 	case k.stored == nil || k.isRunning():
 		return false
 	default:
-		isOld := k.standing.isPending() && v.now.Sub(k.stored.Versions[0].Written()) > KeepFor/2
+		isOld := k.status.isPending() && v.now.Sub(k.stored.Versions[0].Written()) > KeepFor/2
 		return (k.hasSiblings() || isOld) && m.keeps(v, k)
 	}
 }

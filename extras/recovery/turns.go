@@ -110,7 +110,7 @@ func (m *Machine) begin(v *view, marks []*mark) (out []Output) {
 
 // restFor returns what is left of RepeatAfter.
 func (k *mark) restFor(now time.Time) time.Duration {
-	if k.standing != Reachable || k.Recovered.IsZero() {
+	if k.status != Reachable || k.Recovered.IsZero() {
 		return 0
 	}
 	if k.IsCold && k.Recovered.Before(startOf(k.instance.Member.Entry)) {
@@ -122,7 +122,7 @@ func (k *mark) restFor(now time.Time) time.Duration {
 
 // isReady reports whether a mark waits only for its turn.
 func (k *mark) isReady(now time.Time) bool {
-	if !k.isOpen() || k.standing != Reachable || k.instance.Name != k.Instance || k.restFor(now) > 0 {
+	if !k.isOpen() || k.status != Reachable || k.instance.Name != k.Instance || k.restFor(now) > 0 {
 		k.waitingSince = time.Time{}
 		k.isOverdue = false
 		k.retryIn = 0 // its return is a reason to try again
@@ -132,7 +132,7 @@ func (k *mark) isReady(now time.Time) bool {
 		k.waitingSince = now
 	}
 	// The callers write their last misses when they see that the instance is back.
-	isQuiet := now.Sub(k.missedAt) >= quietFor && now.Sub(k.standingAt) >= quietFor
+	isQuiet := now.Sub(k.missedAt) >= quietFor && now.Sub(k.statusAt) >= quietFor
 	return k.isRunning() || isQuiet || now.Sub(k.waitingSince) >= quietMax
 }
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// openCallsMax is the number of open calls that a node of any release accepts from another one.
+// openCallsMax is the number of open calls that a node accepts from another one, also in the previous release.
 const openCallsMax = 2048
 
 // OpenCalls returns the value of calls_max that is in force.

@@ -21,7 +21,7 @@ const (
 )
 
 // isChartPod reports whether the sidecar runs in a pod from the chart or from `starling inject`. The pod definition
-// decides that, because an upgrade can freeze the configuration. Those of all supported releases set the variable.
+// decides that, because an upgrade can freeze the configuration. That of the previous release sets the variable too.
 func isChartPod() bool { return os.Getenv(envLatestConfig) != "" }
 
 // followLatest replaces security.deny, forward, and the methods and networks of the gateway in root with those of the

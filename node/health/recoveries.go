@@ -36,7 +36,7 @@ func recoveryFinding(m recovery.Pending) Finding {
 	f := Finding{Name: CheckRecovery, What: recoveriesWhat, OK: m.IsNote}
 	f.Saw = fmt.Sprintf("%s missed %s of %s since %s UTC; ", m.Instance,
 		human.Count(m.Calls(), "call", "calls"), list(m.Methods), m.Since.UTC().Format(time.TimeOnly))
-	if m.IsKept && m.Standing == recovery.Removed {
+	if m.IsKept && m.Status == recovery.Removed {
 		f.Saw += "this node keeps the requests in case it returns"
 		f.Fix = fmt.Sprintf("if %s was removed for good, run `starling forget %[1]s`", m.Instance)
 		return f
@@ -51,15 +51,15 @@ func recoveryFinding(m recovery.Pending) Finding {
 	if m.Why != "" {
 		f.Saw += " in place of a repetition (" + m.Why.Text() + ")"
 	}
-	if m.Failures > 0 && m.Standing == recovery.Reachable { // otherwise the absence is the reason
+	if m.Failures > 0 && m.Status == recovery.Reachable { // otherwise the absence is the reason
 		f.Saw += fmt.Sprintf(" after %s: %s", human.Count(m.Failures, "failure", "failures"), m.Problem)
 	}
 	switch {
-	case m.Standing == recovery.Unserved:
+	case m.Status == recovery.Unserved:
 		f.Fix = fmt.Sprintf("%s does not serve %s; add a route or a handler for it", m.Instance, m.Recovery)
-	case m.IsNote && m.Standing != recovery.Removed:
+	case m.IsNote && m.Status != recovery.Removed:
 		f.Fix = m.Instance + " is starting, terminating or unready; its recovery runs once it accepts calls"
-	case m.Standing != recovery.Reachable:
+	case m.Status != recovery.Reachable:
 		f.Fix = fmt.Sprintf("%s can serve old data until it accepts calls again; if it was removed for good, run "+
 			"`starling forget %[1]s`", m.Instance)
 	case m.Failures > 0:

@@ -2,13 +2,20 @@ package directory
 
 import (
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
+
+// This file merges the records that other nodes send into the member list. A record has what is known about one
+// sidecar process: the entry that it has signed itself, the opinions of others about it, and whether it was declared
+// down. A tombstone replaces the record of a member that was forgotten.
+//
+// Records arrive in any order, more than once, and possibly from a hostile member. So a merge never goes back to older
+// data, and a record that would exceed a limit is ignored. The incarnation orders the data: a process increases it each
+// time that it returns after it was declared down.
 
 // Delivered merges the records of a received broadcast. Data of third nodes never counts as a
 // sign that a member is alive.
@@ -26,9 +33,11 @@ func (d *Directory) Delivered(now time.Time, origin peer.ID, body protocol.Direc
 	d.Check()
 }
 
-// apply merges one received record. It reports whether the record changed anything, and
-// returns the tombstone if the record is older than that.
-func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out *protocol.Out) (changed bool, newer *tombstone) {
+// apply merges one received record, and reports whether that changed anything. If the member was forgotten and has not
+// returned since, apply returns its tombstone, which the sender evidently lacks.
+func (d *Directory) apply(
+	now time.Time, rec *protocol.Record, from peer.ID, out *protocol.Out,
+) (changed bool, newer *tombstone) {
 	if rec.Tombstone != nil {
 		changed = d.applyTombstone(now, rec, from, out)
 	}
@@ -50,57 +59,78 @@ func (d *Directory) apply(now time.Time, rec *protocol.Record, from peer.ID, out
 		return d.applyToSelf(now, rec, from, out) || changed, nil
 	}
 	d.deleteInvented(now, rec)
-	r, known := d.records.Get(id)
-	t, returns := d.tombstones.Get(id)
-	if returns && rec.Entry.Incarnation <= t.Incarnation {
+	t, wasForgotten := d.tombstones.Get(id)
+	if wasForgotten && rec.Entry.Incarnation <= t.Incarnation {
 		return changed, &t
 	}
+	return d.applyToOther(now, rec, wasForgotten, from, out) || changed, nil
+}
+
+// applyToOther merges a valid record about another node, and reports whether that changed anything.
+func (d *Directory) applyToOther(
+	now time.Time, rec *protocol.Record, wasForgotten bool, from peer.ID, out *protocol.Out,
+) bool {
+	id := rec.Entry.ID
+	r, known := d.records.Get(id)
+	hasReturned := wasForgotten // after it was forgotten or declared down
 	if known {
-		returns = rec.Entry.Incarnation > r.entry.Incarnation
+		hasReturned = rec.Entry.Incarnation > r.entry.Incarnation
 	}
-	rec = r.settle(now, rec, returns)
-	switch {
-	case known && r.equals(rec):
-		return changed, nil
-	case !d.sameProcess(id, rec.Entry.Name, rec.Entry.Started):
-		d.ignore("node_identity_changed", from, out)
-		return changed, nil
-	case !known && d.records.Len() >= d.cfg.EntriesMax && !d.makeRoom(now):
-		d.ignore("member_list_full", from, out)
-		return changed, nil
-	case !d.hasRoom(now, r, rec):
-		d.ignore("member_list_too_large", from, out)
-		return changed, nil
-	case !known:
+	rec = r.settle(now, rec, hasReturned)
+	if known && r.equals(rec) {
+		return false
+	}
+	if why := d.admit(now, r, rec); why != "" {
+		d.ignore(why, from, out)
+		return false
+	}
+	if !known {
 		r = &record{bucket: bucketOf(id)}
 	}
-	before, accused, wasLiving := r.entry, r.isAccused(), r.isLiving()
+	before, wasAccused, wasLiving := r.entry, r.isAccused(), r.isLiving()
 	if !r.merge(now, rec) {
-		return changed, nil
+		return false
 	}
-	if returns {
+	if hasReturned {
 		r.returned = now
 	}
 	switch {
 	case !known:
 		d.add(now, r)
 	case r.entry != before:
-		if accused && r.entry.Incarnation == before.Incarnation {
+		// An accused member proves that it is alive with a new version of its entry, in the same incarnation.
+		if wasAccused && r.entry.Incarnation == before.Incarnation {
 			r.countReply(now)
 			d.noteRefutation(now, id)
 		}
 		d.checkAddrs(r, before.Addrs)
 	}
 	d.changed(now, r)
-	d.review(now, r, out)
+	d.review(now, r, out) // it sets the status, which the next steps need
+	hasJustLeft := wasLiving && r.status == protocol.StatusLeft
 	if !known {
 		d.backdate(r, rec.EndedFor)
-		d.doubt(now, r)
-	} else if wasLiving && r.status == protocol.StatusLeft && rec.EndedFor > 0 {
+		d.doubt(now, r) // a hostile member can invent others, see newcomer.go
+	} else if hasJustLeft && rec.EndedFor > 0 {
 		d.backdate(r, rec.EndedFor) // the news can be late
 	}
 	d.vouch(now, r, out)
-	return true, nil
+	return true
+}
+
+// admit makes room for a received record. If the record cannot be accepted, admit returns the reason, as the label of
+// a metric. r is the known record, or nil.
+func (d *Directory) admit(now time.Time, r *record, rec *protocol.Record) (refused string) {
+	switch known := r != nil; {
+	case !d.sameProcess(rec.Entry.ID, rec.Entry.Name, rec.Entry.Started):
+		return "node_identity_changed"
+	case !known && d.records.Len() >= d.cfg.EntriesMax && !d.makeRoom(now):
+		return "member_list_full"
+	case !d.hasRoom(now, r, rec):
+		return "member_list_too_large"
+	default:
+		return ""
+	}
 }
 
 // add adds the record of a member that is new, or has returned after a tombstone.
@@ -108,15 +138,17 @@ func (d *Directory) add(now time.Time, r *record) {
 	if d.tombstones.Has(r.id()) {
 		r.readmitted = now
 	}
-	if r.down < r.entry.Incarnation && !r.entry.Left {
+	if isLiving := r.down < r.entry.Incarnation && !r.entry.Left; isLiving { // r.status is not set yet
 		d.noteNew(now)
 	}
 	d.records.Put(r.id(), r)
 	d.addClaim(now, r.entry.Name, claim{r.entry.Started, r.id()})
 }
 
-// backdate is called with the first news of a record's status. If the member has ended, it stores how long ago, so that
-// a new node does not call members that crashed long before its start. A record without a valid time counts as old.
+// backdate stores for how long a member had been down or left when this node first heard of that.
+//
+// Calls report a member for a minute after it went down. A new node learns of all former members at once, and would
+// otherwise report each of them as a fresh crash. A record without a valid time counts as old.
 func (d *Directory) backdate(r *record, endedFor time.Duration) {
 	switch {
 	case r.isLiving():
@@ -141,8 +173,9 @@ func (d *Directory) changed(now time.Time, r *record) {
 	bytes := r.memory()
 	d.bytes += bytes - r.bytes
 	r.bytes = bytes
+	// Peers compare the sums of these hashes to find records that differ. So only records that they can have count.
 	sum := uint64(0)
-	if !r.removed && (r != d.self || !d.unpublished) {
+	if isShared := r != d.self || !d.unpublished; isShared && !r.removed {
 		sum = r.computeHash()
 	}
 	d.digest += sum - r.hash
@@ -153,107 +186,10 @@ func (d *Directory) changed(now time.Time, r *record) {
 		d.reviewSeconds(r)
 	}
 	d.rosterChanged()
+	// Applications hear of changes after a short delay, which collects several into one event.
 	if !r.unreported {
 		r.unreported = true
 		d.unreported = append(d.unreported, r)
 	}
 	d.notifyAt = deadline.Earliest(d.notifyAt, now.Add(d.notifyAfter(r)))
-}
-
-// updateStatus derives the status of a member from its record.
-func (d *Directory) updateStatus(now time.Time, r *record) {
-	status, why := protocol.StatusAlive, ""
-	switch e := d.weigh(now, r); {
-	case r.entry.Left:
-		status = protocol.StatusLeft
-	case r == d.self:
-	case r.down >= r.entry.Incarnation && d.graces.Has(r.id()):
-		return
-	case r.down >= r.entry.Incarnation:
-		status, why = protocol.StatusDown, "reported down by other members"
-		if r.downProof != "" {
-			why = "reported down by " + d.nameOf(r.downProof.Author())
-		}
-		if r.status == protocol.StatusSuspect || r.status == protocol.StatusDown {
-			why = r.why
-		}
-	case e.suspects():
-		status, why = protocol.StatusSuspect, d.accusers(r)
-	}
-	if status == r.status && why == r.why {
-		return
-	}
-	if status != r.status {
-		was := r.isLiving()
-		if status == protocol.StatusAlive || r.status == protocol.StatusAlive && !r.waits && now.Sub(r.introduced) >= doubtFor {
-			r.introduced = time.Time{} // it exists
-		}
-		d.downs.remove(r)
-		r.status, r.since, r.earlier = status, now, 0
-		switch is := r.isLiving(); {
-		case was && !is:
-			d.living--
-			d.inquiries.Delete(r.id())
-			d.setUnreached(r.id(), false)
-		case !was && is:
-			d.living++
-		}
-		if r.introduced.IsZero() || !r.isLiving() {
-			d.endWait(r)
-		}
-		if status == protocol.StatusDown {
-			d.wentDown(now, r, was)
-		}
-	}
-	r.why = why
-	d.changed(now, r)
-}
-
-// wentDown is called when the status of a member has become down. It starts a sweep if many members went down within a short
-// time. The members that could notice the death of others may be among them.
-func (d *Directory) wentDown(now time.Time, r *record, wasLiving bool) {
-	d.downs = append(d.downs, r)
-	r.wasDownIn = r.entry.Incarnation
-	if r.isDoubtful() {
-		d.purgeAt = deadline.Earliest(d.purgeAt, now.Add(d.forgetAfter()))
-	}
-	if !wasLiving {
-		return // it was down before this node knew it
-	}
-	d.lastDown = now
-	members := d.living + d.downs.within(now, d.cfg.RecentFor)
-	if !d.sweeping && d.downs.within(now, d.cfg.SweepWindow) > members*d.cfg.SweepShare/100 {
-		d.sweep(now)
-	}
-}
-
-// members returns the number of members that are alive or suspect, or went down a short time
-// ago. The latter may be on the other side of a partition. The earlier process of a node that
-// was restarted is not, so it does not count. The callers compare the result with small
-// numbers, so the search ends early, also after the failure of many members.
-func (d *Directory) members(now time.Time) int {
-	n, enough := d.living, max(d.cfg.Committee, fewMembers)+1
-	for i := len(d.downs) - 1; i >= 0 && n < enough && now.Sub(d.downs[i].since) < d.cfg.RecentFor; i-- {
-		if r := d.downs[i]; !d.isSuperseded(r) && r.statusAge(now) < d.cfg.RecentFor {
-			n++
-		}
-	}
-	return n
-}
-
-// downList has the members that are down, in the order in which they went down.
-type downList []*record
-
-// within returns the number of members that are down for less than the given time.
-func (l downList) within(now time.Time, d time.Duration) int {
-	return len(l) - sort.Search(len(l), func(i int) bool { return now.Sub(l[i].since) < d })
-}
-
-// remove must be called before the status of a record changes, and when the record is deleted.
-func (l *downList) remove(r *record) {
-	if r.status == protocol.StatusDown {
-		i := sort.Search(len(*l), func(i int) bool { return !(*l)[i].since.Before(r.since) })
-		i += slices.Index((*l)[i:], r)
-		*l = slices.Delete(*l, i, i+1)
-	}
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 
-func TestTheStandingOfAMarkFollowsItsInstance(t *testing.T) {
+func TestTheStatusOfAMarkFollowsItsInstance(t *testing.T) {
 	willReturn := is("b", left, with("starling.forward::returns"))
 	sampledOut := podOf("b")
 	sampledOut.Listed = false
-	vary(t, func(s *solo, event story) Standing {
+	vary(t, func(s *solo, event story) Status {
 		seq(misses("b"), event, steps)(s)
-		return s.mark("b").standing
-	}, map[Standing]stories{
+		return s.mark("b").status
+	}, map[Status]stories{
 		Reachable: {
 			"its pod drains as it terminates": is("b", draining, terminating),
 			"it runs without its pod":         lists(withdrawn(podOf("b"))),

@@ -9,22 +9,32 @@ import (
 	"github.com/starlingmesh/starling/rpc/instances"
 )
 
-// Standing is what a mark waits for.
-type Standing uint8
+// A mark is a pending recovery: it records that an instance has missed a call, such as a purge, and must run another
+// method instead, such as a flush. The instance is often gone at that time, and may or may not return. This file looks
+// up the instance of a mark in the present table, and answers two questions:
+//
+//   - Can the recovery run now, must it wait, or is it no longer needed? That is the Status.
+//   - Should an operator be alerted, or is this a normal part of a deployment? See isNote and isDropped.
+//
+// A wrong "no longer needed" would leave a stale cache, whereas a needless mark costs little. So only the statuses below
+// Reachable hide a mark. An instance that merely seems to be removed keeps its mark, and is recovered if it returns.
 
-// The standings.
+// Status is the state of the instance that a mark is for.
+type Status uint8
+
+// The statuses. With those from Reachable on, the recovery is pending.
 const (
-	unjudged    Standing = iota // no Step has seen the mark since it was opened
-	unconcerned                 // the instance is not known to serve a method that it has missed
-	deleted                     // this node does not know it, or Kubernetes has deleted its pod
+	notEvaluated Status = iota // no Step has seen the mark since it was opened
+	unaffected                 // the instance is not known to serve any of the missed methods
+	deleted                    // this node does not know the instance, or Kubernetes has deleted its pod
 
-	Reachable // the mark waits for its turn, or for the reply
-	Away      // the instance is no living member, or accepts no calls
-	Unserved  // it does not serve the recovery
-	Removed   // it has probably been removed on purpose, or its methods have
+	Reachable // the recovery waits for its turn, or for the reply
+	Away      // the instance is not a living member, or accepts no calls
+	Unserved  // the instance serves a missed method, but not the recovery
+	Removed   // the instance, or its application, has probably been removed on purpose
 )
 
-func (s Standing) isPending() bool { return s >= Reachable }
+func (s Status) isPending() bool { return s >= Reachable }
 
 const (
 	// removedAfter is the time after which a member that has left, and that no source lists, counts as removed.
@@ -35,13 +45,13 @@ const (
 	firstTurnTime = 15 * time.Second
 )
 
-// view judges the instances of one table.
+// view has the facts from which one step of the Machine derives statuses.
 type view struct {
 	now       time.Time
 	table     *instances.Table
 	history   *history
-	firstCall time.Time
-	hasPods   bool
+	firstCall time.Time                      // when this node first called a method with a recovery
+	hasPods   bool                           // discovery lists the pods of Kubernetes
 	byAddress map[string]*instances.Instance // nil until find needs it
 }
 
@@ -57,11 +67,14 @@ func (v *view) current(old *instances.Instance) *instances.Instance {
 	return v.table.Current(old)
 }
 
-// find returns the instance of a mark, or nil. It has another name if it was no member then, and has joined since.
+// find returns the instance of a mark, or nil.
+//
+// A listed instance can miss a call before its sidecar has joined. The mark then has only its address. Once the sidecar
+// joins, the table knows the instance by the node's name, so find also searches the members' addresses.
 func (v *view) find(m *Mark) *instances.Instance {
 	address := m.Address
 	if address == "" && strings.Contains(m.Instance, ":") {
-		address = m.Instance // a hold has only the name, which is the address until the instance joins
+		address = m.Instance // a mark from a hold (hold.go) has only a name, which can be an address
 	}
 	if i := v.table.Named(m.Instance); i != nil || address == "" {
 		return i
@@ -78,6 +91,7 @@ func (v *view) find(m *Mark) *instances.Instance {
 	return v.byAddress[address]
 }
 
+// addAddresses adds a member to byAddress. If several have had one address, the living one gets it.
 func (v *view) addAddresses(i *instances.Instance) {
 	addresses := i.Member.Entry.Addrs
 	if i.Record != nil {
@@ -90,20 +104,21 @@ func (v *view) addAddresses(i *instances.Instance) {
 	}
 }
 
-// observe finds the instance of a mark and its standing.
+// observe updates the instance and the status of a mark.
 func (v *view) observe(k *mark) {
-	was := k.standing
+	was := k.status
 	k.instance = v.find(&k.Mark)
-	k.standing = v.standing(k)
-	if k.standing != was {
-		k.standingAt = v.now
+	k.status = v.status(k)
+	if k.status != was {
+		k.statusAt = v.now
 	}
 	if v.isStarting(k) {
 		k.startingAt = v.now
 	}
 }
 
-func (v *view) standing(k *mark) Standing {
+// status derives the status of a mark whose instance was looked up.
+func (v *view) status(k *mark) Status {
 	i := k.instance
 	if v.isDeleted(i, k.IsPod) {
 		return deleted
@@ -115,19 +130,21 @@ func (v *view) standing(k *mark) Standing {
 	servesMissed := func(e *protocol.Entry) bool {
 		return slices.ContainsFunc(k.Methods, func(method string) bool { return serves(e, method) })
 	}
+	// A terminating instance accepts calls until its application exits. Any other drained one rejects them.
+	isDrained := m.Entry.Draining && !terminates(m)
 	switch {
 	case !slices.ContainsFunc(v.history.entries(v.now, m), servesMissed):
-		return unconcerned // such as a gateway, or another service
+		return unaffected // such as a gateway, or another service
 	case v.isRemoved(i):
 		return Removed
-	case m.Status != protocol.StatusAlive || !m.TakesPart() || (m.Entry.Draining && !terminates(m)):
+	case m.Status != protocol.StatusAlive || !m.TakesPart() || isDrained:
 		return Away
 	case serves(m.Entry, k.Recovery):
 		return Reachable
 	case servesMissed(m.Entry):
 		return Unserved
 	default:
-		return Removed
+		return Removed // the sidecar runs on, but its application has withdrawn the methods
 	}
 }
 
@@ -146,7 +163,7 @@ func (v *view) isDeleted(i *instances.Instance, wasPod bool) bool {
 	}
 }
 
-// isGoneForGood is isDeleted for an instance without a mark.
+// isGoneForGood is isDeleted for an instance without a mark. The history then knows whether it was a pod.
 func (v *view) isGoneForGood(i *instances.Instance) bool {
 	return i == nil || v.isDeleted(i, !v.history.byName[i.Name].isOutside)
 }
@@ -160,7 +177,8 @@ func (v *view) isRemoved(i *instances.Instance) bool {
 	if i.Record != nil && i.Record.Withdrawn {
 		return true
 	}
-	// A sidecar that knows how to announce its return would have done so if its application had been running.
+	// A sidecar that leaves next to a running application announces that it will return. Each one that executes
+	// recoveries can do that. So without the announcement, its application had stopped too.
 	staysAway := inGroup(m.Entry, ExecutorGroup) && protocol.ConditionOf(m).Return != protocol.ReturnForRecovery
 	return m.Status == protocol.StatusLeft && (staysAway || v.now.Sub(m.Since) > removedAfter)
 }
@@ -178,31 +196,37 @@ func (v *view) isStarting(k *mark) bool {
 	case v.history.byName[i.Name].followsCrash: // its application can have served users all the time
 		return false
 	default:
-		// In a cluster that starts as a whole, an instance that misses a call is more likely to be broken.
+		// No platform reports the state, so a young sidecar stands for a starting instance. But when a whole cluster
+		// starts, all sidecars are young, and one that misses a call is more likely broken. So it must also have
+		// started after the calls began.
 		started := startOf(i.Member.Entry)
 		isLater := started.After(k.Since) || (!v.firstCall.IsZero() && started.After(v.firstCall))
 		return isLater && v.now.Sub(started) < startTime
 	}
 }
 
-// isNote reports whether a pending mark is a normal part of a deployment or a scale-in.
+// isNote reports whether a pending mark is a normal part of a deployment or a scale-in. `starling check` then shows it
+// as a note, and does not fail.
 func (v *view) isNote(k *mark) bool {
 	i := k.instance
-	if i == nil || k.standing == Unserved {
+	if i == nil || k.status == Unserved {
 		return false
 	}
 	isTerminating := (i.Record != nil && i.Record.State == instances.Terminating) ||
 		(i.Member != nil && terminates(i.Member))
 	isStarting := v.now.Sub(k.startingAt) < firstTurnTime
-	return k.standing == Removed || isTerminating || isStarting
+	return k.status == Removed || isTerminating || isStarting
 }
 
-// isDropped reports whether an instance has ended, and a complete list no longer has it.
+// isDropped reports whether the instance of a mark has ended, and a working complete list no longer has it. The mark
+// then matters only if the instance returns.
 func (v *view) isDropped(k *mark) bool {
 	list := v.table.List
-	return k.standing == Removed && !k.instance.IsLiving(v.now) && len(list.Records) > 0 && list.Failing == ""
+	isListCurrent := len(list.Records) > 0 && list.Failing == ""
+	return k.status == Removed && !k.instance.IsLiving(v.now) && isListCurrent
 }
 
+// isCold reports whether an instance is a pod that has never been ready, so that its cache is still empty.
 func isCold(i *instances.Instance) bool { return i != nil && i.Record != nil && i.Record.IsCold }
 
 func isNotReady(i *instances.Instance) bool {
@@ -211,6 +235,7 @@ func isNotReady(i *instances.Instance) bool {
 
 func isPod(i *instances.Instance) bool { return i.Record != nil && i.Record.Pod != "" }
 
+// terminates reports whether a member has announced that its whole instance stops.
 func terminates(m *protocol.Member) bool {
 	return protocol.ConditionOf(m).Order == protocol.OrderTerminate
 }
