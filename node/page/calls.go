@@ -61,6 +61,7 @@ type call struct {
 	Outcome   string   `json:"outcome,omitempty"` // empty for a call to one node
 	Problem   string   `json:"problem,omitempty"` // why the outcome is not `all`
 	Failed    bool     `json:"failed,omitempty"`
+	IsEnough  bool     `json:"enough,omitempty"` // it has the replies that min_replies demands
 	Retries   int      `json:"retries,omitempty"`
 	Results   []result `json:"results,omitempty"`
 

@@ -14,10 +14,11 @@ import (
 // replied.
 func (c *call) judge() {
 	hasFailure := slices.ContainsFunc(c.Results, result.failsCall)
+	c.IsEnough = c.minReplies > 0 && c.repliedNodes() >= c.expect
 	switch {
 	case c.Error != "":
 		c.Failed = true
-	case c.minReplies > 0 && c.repliedNodes() >= c.expect:
+	case c.IsEnough:
 		c.Failed = false
 	case c.Outcome == api.OutcomeUnknown, c.Outcome == api.OutcomeNone:
 		c.Failed = true

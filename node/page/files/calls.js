@@ -89,7 +89,8 @@ function outcome(c) {
   const groups = [...Map.groupBy(c.results, labelOf)].sort((a, b) => b[1].length - a[1].length);
   const more = groups.length > labelsMax ? ', and others' : '';
   const counts = groups.slice(0, labelsMax).map(describe).join(', ') || 'no target';
-  return `${c.outcome ? `outcome ${c.outcome}: ` : ''}${counts}${more}${c.retries ? `, after ${count(c.retries, 'retry', 'retries')}` : ''}`;
+  const whole = c.enough ? 'enough replies: ' : `outcome ${c.outcome}: `;
+  return `${c.outcome ? whole : ''}${counts}${more}${c.retries ? `, after ${count(c.retries, 'retry', 'retries')}` : ''}`;
 }
 
 function names(results) {

@@ -154,6 +154,7 @@ func TestACallThatSucceededIsNotShownAsFailed(t *testing.T) {
 	})
 
 	b.eval(`document.querySelector('#all-calls').click()`)
+	b.shows("#call-list", "enough replies")
 	if red := b.eval(redCalls); red != "1" || b.eval(rows("broken")) != "1" {
 		t.Errorf("%s calls are marked as failed, want only that of the method broken", red)
 	}

@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -21,6 +18,9 @@ import (
 const firefoxSettings = `user_pref("network.dns.disabled", true);
 user_pref("network.proxy.type", 0);
 `
+
+// driverOrigin is the Origin header of the driver's connection, which the WebSocket library always sends.
+const driverOrigin = "http://127.0.0.1"
 
 type object = map[string]any
 
@@ -52,7 +52,8 @@ func startFirefox(t *testing.T, complain func(string)) *firefox {
 	if err := os.WriteFile(filepath.Join(profile, "user.js"), []byte(firefoxSettings), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	process := exec.Command("firefox-esr", "--headless", "--profile", profile, "--remote-debugging-port", "0")
+	process := exec.Command("firefox-esr", "--headless", "--profile", profile,
+		"--remote-debugging-port", "0", "--remote-allow-origins", driverOrigin)
 	process.Env = append(os.Environ(), "HOME="+profile)
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := process.Start(); err != nil {
@@ -83,10 +84,7 @@ func connectToFirefox(t *testing.T, profile string) *websocket.Conn {
 			t.Fatalf("Firefox has not started: %v", err)
 		}
 	}
-	// Firefox refuses a connection with an Origin, unless that is empty.
-	address := &url.URL{Scheme: "ws", Host: net.JoinHostPort("127.0.0.1", strconv.Itoa(server.Port)), Path: "/session"}
-	config := &websocket.Config{Location: address, Origin: &url.URL{}, Version: websocket.ProtocolVersionHybi13}
-	conn, err := config.DialContext(t.Context())
+	conn, err := websocket.Dial(fmt.Sprintf("ws://127.0.0.1:%d/session", server.Port), "", driverOrigin)
 	if err != nil {
 		t.Fatal(err)
 	}
