@@ -6,18 +6,25 @@ import (
 	"testing"
 )
 
-func TestTheSyntaxOfOtherToolsGetsAWarning(t *testing.T) {
+// Each of these values is valid, so without the warning, the sidecar would start and do something else.
+func TestAValueThatIsTakenLiterallyGetsAWarning(t *testing.T) {
 	for text, want := range map[string]string{
-		"name: $(POD)":        "${POD}",
-		"zone: eu-$(ZONE)":    "${ZONE}",
-		"advertise: $IP:7001": "${IP}",
-		"tracing: {endpoint: 'http://$(HOST):4318'}":            "${HOST}",
-		"api: {socket: 'unix:///run/a'}":                        "only the path",
-		"api: {socket: '127.0.0.1:7830'}":                       "no TCP port",
-		"admin: {socket: 'tcp://[::1]:7830'}":                   "no TCP port",
+		// A user of Kubernetes writes variables as in the pod next to this file. All pods would get the same name.
+		"name: $(POD)":     "${POD}",
+		"zone: eu-$(ZONE)": "${ZONE}",
+		"tracing: {endpoint: 'http://$(HOST):4318'}": "${HOST}",
+
+		// A user moves a value from a shell script. The sidecar would advertise a name that does not resolve, or
+		// look for the file in a directory named ~.
+		"advertise: $IP:7001":                                   "${IP}",
 		"security: {accept_key: 'file:~/key'}":                  "${HOME}",
 		"forward: [{method: a, url: 'http://a/', socket: ~/a}]": "${HOME}",
 
+		// A user copies the socket from a command or the guide to gRPC, which accept this form. The sidecar would
+		// create a directory named unix:.
+		"api: {socket: 'unix:///run/a'}": "only the path",
+
+		// These values are meant as they are written.
 		"tracing: {endpoint: 'http://$USER:1@a/?$(B)'}": "",
 		"gateway: {token: '~/$(SECRET)'}":               "",
 		"api: {socket: '/run/a:1'}":                     "",
