@@ -6,8 +6,8 @@ import socket
 from ._types import Error
 
 _DENIED = (
-    "permission denied; add this user to the socket's group (systemd: SupplementaryGroups, Docker: group_add), "
-    "or set api.group to a group of this user"
+    "permission denied; add this user to the socket's group (`usermod -aG GROUP USER`; "
+    "systemd: also SupplementaryGroups; Docker: group_add), or set api.group to a group of this user"
 )
 
 

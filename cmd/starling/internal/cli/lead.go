@@ -29,7 +29,7 @@ COMMAND. Run the same command on several nodes: if the leader goes down, another
 a second later.
 
 COMMAND should run all the time. When it ends, "starling lead" gives the role back and returns its exit
-code, and the next node runs COMMAND. So a nightly job would run once on each node.
+code, and the next node runs COMMAND. For a nightly job, give it a loop that waits for the hour.
 
 Each side of a partition has a leader. With --majority, the leader on the smaller side stops when it notices the
 partition. The larger side can have a new leader some seconds before that. Another node also takes over
