@@ -7,8 +7,8 @@
 // (absent.go).
 //
 // Each node runs a [Machine] on the same marks. It derives the status of each instance (status.go), and which node
-// executes its recovery and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an instance gets
-// one recovery too many, and never one too few.
+// executes its recovery and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an
+// instance gets one recovery too many, and never one too few.
 //
 // If an instance allows it, the caller first tries to do without a mark: it keeps the missed requests and
 // repeats them (debt.go). The state has a hold meanwhile, which becomes a mark if the caller is lost (hold.go,

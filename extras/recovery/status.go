@@ -16,8 +16,8 @@ import (
 //   - Can the recovery run now, must it wait, or is it no longer needed? That is the Status.
 //   - Should an operator be alerted, or is this a normal part of a deployment? See isNote and isDropped.
 //
-// A wrong "no longer needed" would leave a stale cache, whereas a needless mark costs little. So only the statuses below
-// Reachable hide a mark. An instance that merely seems to be removed keeps its mark, and is recovered if it returns.
+// A wrong "no longer needed" would leave a stale cache, whereas a needless mark costs little. So only the statuses
+// below Reachable hide a mark. An instance that only seems to be removed keeps its mark, for the case that it returns.
 
 // Status is the state of the instance that a mark is for.
 type Status uint8

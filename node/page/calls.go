@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// callsMax is the maximum number of calls of each group that the page shows: calls that succeeded, and calls that failed. So
-	// thousands of successful calls do not hide the one that failed.
+	// callsMax is the maximum number of calls of each group that the page shows: calls that succeeded, and calls that
+	// failed. So thousands of successful calls do not hide the one that failed.
 	callsMax = 50
 	// A share of the calls (see call.share) can add budgetCalls to the list within budgetTime. More would disappear
 	// before a person reads them.

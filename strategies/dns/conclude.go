@@ -104,7 +104,8 @@ func (d *DNS) sampled(name string, f found) bool {
 	was := s.sticky > 0
 	sampled := s.observe(f.keys())
 	if is := s.sticky > 0; is != was {
-		d.log.Info("dns: changed whether responses are treated as samples, which contain only some of the nodes", "name", name, "sampled", is)
+		d.log.Info("dns: changed whether responses are treated as samples, which contain only some of the nodes",
+			"name", name, "sampled", is)
 	}
 	return sampled
 }
@@ -113,7 +114,8 @@ func (d *DNS) sampled(name string, f found) bool {
 func (d *DNS) warn(f found) {
 	many := f.services >= srvWarnFrom
 	if many && !d.wasLarge {
-		d.log.Warn("dns: the SRV response is close to the limit of DNS, about 700 nodes; use A records or another kind of source",
+		d.log.Warn("dns: the SRV response is close to the limit of DNS, about 700 nodes; "+
+			"use A records or another kind of source",
 			"services", f.services, "bytes", f.size)
 	}
 	d.wasLarge = many

@@ -37,7 +37,8 @@ func TestTheScreenshotOfTheReadmeIsTaken(t *testing.T) {
 	// The first round trips include new connections and the browser's start, so the picture waits for later ones.
 	b.wait(`/\b[2-5]\d\ss\b/.test(document.querySelector("#members tbody").innerText)`)
 
-	bottom := run(b.devTools(), chromedp.Evaluate[float64](`document.querySelector("#members").getBoundingClientRect().bottom`))
+	const end = `document.querySelector("#members").getBoundingClientRect().bottom`
+	bottom := run(b.devTools(), chromedp.Evaluate[float64](end))
 	b.setViewport(1100, int64(bottom)+12)
 	if err := os.WriteFile(*figure, run(b.devTools(), chromedp.CaptureScreenshot()), 0o600); err != nil {
 		t.Fatal(err)
