@@ -82,16 +82,28 @@ func (a *App) putLocked(it item) {
 // takeBytes limits the size of the frames that one Take returns. A larger frame is returned alone.
 const takeBytes = 512 << 10
 
+// takeBytesLocked is less if there are many applications, because each transport encodes its frames into a copy.
+func (s *Service) takeBytesLocked() int {
+	const share = 16 // of the memory, for all of these copies
+	if s.cfg.Memory.Max() == 0 {
+		return takeBytes
+	}
+	return int(min(takeBytes, 1+s.cfg.Memory.Max()/share/int64(max(len(s.apps), 1))))
+}
+
 // Take appends up to most frames to dst. Results of calls come first, then requests, if the application can handle more, then events,
 // if it has confirmed enough of the earlier ones, and then changes of the members. When the application has been detached, Take
 // returns the reason.
 func (a *App) Take(dst []*starlingv1.ServerFrame, most int) ([]*starlingv1.ServerFrame, *api.Error) {
 	s := a.svc
 	size, end := 0, len(dst)+most
-	more := func() bool { return len(dst) < end && size < takeBytes }
 	s.mu.Lock()
+	sizeMax := s.takeBytesLocked()
+	more := func() bool { return len(dst) < end && size < sizeMax }
 	a.memory.Give(a.handed) // these frames have been written
 	a.handed = 0
+	a.requests.releaseHanded()
+	a.events.Written()
 	items := a.inbox.items
 	taken := 0
 	for ; more() && taken < len(items); taken++ {

@@ -16,8 +16,9 @@ const wantsKey = api.BuiltInPrefix + "w"
 
 // The letters.
 const (
-	wantsEach    = "e" // the request is for each worker, if all of them list its method
-	wantsWorkers = "h" // a restarted sidecar holds it for its workers; an abcast would lose its place in the order
+	wantsEach    = "e" // the request is for each worker that lists its method
+	wantsWorkers = "h" // a restarted sidecar holds it for its workers
+	wantsInOrder = "o" // the same for a confirmed abcast, which keeps its place in the order
 	wantsStart   = "s" // a sidecar holds it while its application starts, and no port excuses that
 )
 
@@ -44,8 +45,12 @@ func (o *order) setApplications(t *starlingv1.Selector) *api.Error {
 func (o *order) setWants() {
 	var letters string
 	switch {
-	case o.isForWorkers && o.kind == kindAbcast:
+	case o.isForWorkers && o.kind == kindAbcast && o.plan.IsOneWay:
 		letters = wantsEach
+	case o.isForWorkers && o.kind == kindAbcast:
+		letters = wantsEach + wantsInOrder
+	case o.plan.IsForAll && o.kind == kindAbcast && !o.plan.IsOneWay:
+		letters = wantsInOrder
 	case o.isForWorkers && o.plan.AwaitsStarts():
 		letters = wantsEach + wantsWorkers + wantsStart
 	case o.isForWorkers:

@@ -35,6 +35,7 @@ func TestTheMemoryOfACallIsReleasedHoweverItEnds(t *testing.T) {
 			s.take(a)
 			s.wantUsed("while the result is written", int64(len(large)), budget)
 			s.take(a)
+			s.take(a)
 		},
 		"the application disconnects before the end": func(s *testService, a *App, ref uint64) {
 			a.Detach(api.Errorf(api.ShuttingDown, "gone"))
@@ -47,8 +48,9 @@ func TestTheMemoryOfACallIsReleasedHoweverItEnds(t *testing.T) {
 		},
 		"the overlay refuses the call": func(s *testService, a *App, ref uint64) {
 			s.Handle(protocol.CallRefused{Ref: ref, Why: "because"})
-			s.take(a)
-			s.take(a)
+			for range 3 {
+				s.take(a)
+			}
 		},
 		"the sidecar shuts down": func(s *testService, _ *App, _ uint64) { s.Close() },
 	} {

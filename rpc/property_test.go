@@ -12,6 +12,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // propertyQueue is how many bytes of requests can wait for one application: a few requests.
@@ -39,7 +40,7 @@ func checkApps(t *testing.T, rt *rapid.T) {
 	t.Helper()
 	c := &appsModel{
 		testService: newOpenService(t, func(cfg *Config) {
-			cfg.MessageMax, cfg.QueueBytes, cfg.Memory = 1<<10, propertyQueue, memory.New(2*propertyQueue)
+			cfg.MessageMax, cfg.QueueBytes, cfg.Memory = 1<<10, propertyQueue, memory.New(16*taskBytes)
 		}), rt: rt,
 		owed: map[protocol.CallID]bool{}, open: map[*App][]uint32{}, last: map[*App]uint64{},
 	}
@@ -67,7 +68,11 @@ func checkApps(t *testing.T, rt *rapid.T) {
 
 func (c *appsModel) connectApp(*rapid.T) {
 	if len(c.apps) < 4 {
-		a := c.app("app", "m")
+		r := &starlingv1.Register{Methods: []string{"m"}}
+		if c.draw(2) == 0 {
+			r.ForEachWorker = r.GetMethods()
+		}
+		a := c.connect("app", r)
 		a.requests.credit = 1 + c.draw(3)
 		c.apps = append(c.apps, a)
 	}
@@ -85,16 +90,21 @@ func (c *appsModel) drawApp() *App {
 func (c *appsModel) call(*rapid.T) {
 	budget := time.Duration(1+c.draw(2000)) * time.Millisecond
 	c.owed[protocol.CallID{Caller: nodeID(2), Seq: c.lastID + 1}] = true
-	c.receiveCall(protocol.ModeCall, "m", budget)
+	if c.draw(2) == 0 {
+		c.receiveCall(protocol.ModeCall, "m", budget)
+	} else {
+		c.receiveMulticall()
+	}
 }
 
 // cast sends numbered casts. Each application must receive them in order (M10).
 func (c *appsModel) cast(*rapid.T) {
 	c.casts++
-	c.Handle(protocol.Deliver{
-		ID:   protocol.MsgID{Origin: nodeID(2), Stream: 1, Seq: c.casts},
-		Body: protocol.CastBody{Method: "/m", Payload: []byte{byte(c.casts >> 16), byte(c.casts >> 8), byte(c.casts)}},
-	})
+	body := protocol.CastBody{Method: "/m", Payload: []byte{byte(c.casts >> 16), byte(c.casts >> 8), byte(c.casts)}}
+	if c.draw(2) == 0 {
+		body.Meta = forWorkers
+	}
+	c.Handle(protocol.Deliver{ID: protocol.MsgID{Origin: nodeID(2), Stream: 1, Seq: c.casts}, Body: body})
 }
 
 func (c *appsModel) takeSome(*rapid.T) {

@@ -70,6 +70,20 @@ func (f Facts) applications() []Finding {
 	}}
 }
 
+// losses returns a finding only if there is a problem.
+func (f Facts) losses() []Finding {
+	l := f.Losses
+	if l.Count == 0 || f.Now.Sub(l.At) > historyFor {
+		return nil
+	}
+	return []Finding{{
+		Name: CheckApps, What: "applications get all messages",
+		Saw: fmt.Sprintf("in the last minute, the application %q lost messages to %s: %s; lost since the start: %d",
+			l.Application, l.Address, l.Why, l.Count),
+		Fix: "make the application faster, send less, or raise the limit; a recovery or on_gap makes up for lost messages",
+	}}
+}
+
 // state returns a finding only if there is a problem.
 func (f Facts) state() []Finding {
 	if !f.StateFull {

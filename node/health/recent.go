@@ -77,6 +77,7 @@ func (d *Doctor) addRecent(f *Facts) {
 		}
 	}
 	recent := d.history.add(now)
+	f.Losses = d.Calls.Losses()
 	f.Overload = mesh.Core.Overload.String()
 	f.Delays, f.Throttled, f.Overdue, f.Served, f.LastOverdue = recent.delays, recent.throttled, recent.overdue, recent.served, overdue.Last
 }

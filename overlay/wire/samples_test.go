@@ -265,5 +265,9 @@ func goldens() []struct {
 	add("state_digest", Append(nil, protocol.StateDigest{Origin: origin}))
 	add("state_pull", Append(nil, protocol.StatePull{Origin: origin}))
 	add("state_replicas", Append(nil, protocol.StateReplicas{Origin: origin}))
+	ofWorker := result
+	ofWorker.Result.PID = 4711
+	ofWorker.Result.Unasked = 2
+	add("answer", Append(nil, protocol.Answer{ID: callID, Node: ofWorker.Node, Result: &ofWorker}))
 	return all
 }

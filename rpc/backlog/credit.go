@@ -20,12 +20,12 @@ type receipt struct {
 	credit int // that it returns for them: messages with Config.Isolates, and otherwise bytes of payloads
 }
 
-// Next returns the oldest event for which the application has credit, or nil. The caller must give the held bytes back
-// to Config.Memory when it has written the event.
-func (q *Queue) Next() (_ *starlingv1.Event, held int) {
+// Next returns the oldest event for which the application has credit, or nil. Its payload counts in Config.Memory
+// until the caller calls Written.
+func (q *Queue) Next() *starlingv1.Event {
 	if reason := q.gapForAll; reason != "" {
 		q.gapForAll, q.covered = "", 0
-		return &starlingv1.Event{Gap: 1, Reason: reason}, 0
+		return &starlingv1.Event{Gap: 1, Reason: reason}
 	}
 	for len(q.turns) > 0 {
 		b := q.turns[0]
@@ -39,7 +39,7 @@ func (q *Queue) Next() (_ *starlingv1.Event, held int) {
 		}
 		b.passed = min(b.passed+1, len(b.events))
 	}
-	return nil, 0
+	return nil
 }
 
 // withoutFirst releases the memory of an empty list.
@@ -67,11 +67,15 @@ func (q *Queue) hasCredit(b *backlog) bool {
 }
 
 // handOut removes the next event from a backlog, or the next message if the application accepts no batches.
-func (q *Queue) handOut(b *backlog) (_ *starlingv1.Event, held int) {
+func (q *Queue) handOut(b *backlog) *starlingv1.Event {
 	queued := b.events[0]
 	e, freed := queued.Event, queued.size()
 	if q.needsSingles(e) {
 		e = cutEvent(e)
+	}
+	if p := queued.Shared; p != nil {
+		p.writing++
+		q.writing = append(q.writing, p)
 	}
 	if e != queued.Event && queued.GetCount() > 0 {
 		freed -= queued.size()
@@ -80,7 +84,6 @@ func (q *Queue) handOut(b *backlog) (_ *starlingv1.Event, held int) {
 		q.release(queued)
 	}
 	q.count(b, -freed)
-	q.cfg.Memory.Add(freed)
 	q.covered = 0
 	if q.missed[e.GetTopic()] == e {
 		delete(q.missed, e.GetTopic())
@@ -91,7 +94,7 @@ func (q *Queue) handOut(b *backlog) (_ *starlingv1.Event, held int) {
 		q.unconfirmed += r.bytes
 	}
 	q.settle(b, 0)
-	return e, freed
+	return e
 }
 
 // needsSingles reports whether an event is a batch that the application does not accept.

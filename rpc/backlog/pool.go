@@ -2,6 +2,7 @@ package backlog
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/starlingmesh/starling/rpc/flow"
@@ -54,6 +55,7 @@ type Payload struct {
 	bytes      int
 	part       int // of each subscriber, see Queue.parts
 	backlogs   int
+	writing    int // events that have left their backlogs, and that are not written yet
 	confirming int
 	memory     Memory // of the first application
 }
@@ -65,21 +67,32 @@ func Share(data []byte, subscribers int) *Payload {
 
 func (e Event) size() int { return len(e.GetPayload().GetData()) + flow.MessageSize }
 
-// cost returns the bytes that an event adds to the memory in use.
+// eventBytes is the memory of an event and its frame, without the payload.
+const eventBytes = 384
+
+// cost returns the bytes that an event adds to the backlogs.
 func (e Event) cost() int {
 	if e.Shared == nil || e.Shared.backlogs > 0 {
-		return flow.MessageSize
+		return eventBytes
 	}
-	return flow.MessageSize + e.Shared.bytes
+	return eventBytes + e.Shared.bytes
 }
 
-// retain counts an event that enters a backlog. The caller has taken its cost from the memory of the application.
+// takeMemory counts an event in the budget, and reports whether there is room for it.
+func (q *Queue) takeMemory(e Event) bool {
+	p := e.Shared
+	if p == nil || p.backlogs+p.writing > 0 {
+		return q.cfg.Memory.Take(eventBytes)
+	}
+	p.memory = q.cfg.Memory
+	return q.cfg.Memory.Take(eventBytes + p.bytes)
+}
+
+// retain counts an event that enters a backlog, after takeMemory.
 func (q *Queue) retain(e Event) {
 	q.pool.bytes += e.cost()
+	q.events++
 	if p := e.Shared; p != nil {
-		if p.backlogs == 0 {
-			p.memory = q.cfg.Memory
-		}
 		p.backlogs++
 		q.parts += p.part
 	}
@@ -90,12 +103,42 @@ func (q *Queue) release(e Event) {
 	if p := e.Shared; p != nil {
 		p.backlogs--
 		q.parts -= p.part
-		if p.backlogs == 0 {
-			p.memory.Give(p.bytes)
-		}
+		p.giveIfUnused()
 	}
-	q.cfg.Memory.Give(flow.MessageSize)
+	q.cfg.Memory.Give(eventBytes)
+	q.events--
 	q.pool.bytes -= e.cost()
+}
+
+func (p *Payload) giveIfUnused() {
+	if p.backlogs+p.writing == 0 {
+		p.memory.Give(p.bytes)
+	}
+}
+
+// Written releases the payloads of the events that Next has returned.
+func (q *Queue) Written() {
+	for _, p := range q.writing {
+		p.writing--
+		p.giveIfUnused()
+	}
+	clear(q.writing)
+	q.writing = q.writing[:0]
+}
+
+// MarkMax returns flow.Load.MarkMax for one of several queues that share a budget. A payload exists once, but each
+// queue has an entry of its own for each message. So with many workers, small messages fill the memory long before they
+// fill a queue. entryBytes is the memory of the entries of this queue.
+func MarkMax(budget int64, queues, entryBytes, backlog int) int {
+	if budget == 0 || entryBytes == 0 {
+		return math.MaxInt32
+	}
+	share := budget / shortShare / int64(max(queues, 1))
+	return int(min(int64(backlog)*share/int64(entryBytes), math.MaxInt32))
+}
+
+func (q *Queue) markMax() int {
+	return MarkMax(q.pool.Max, len(q.pool.queues), q.events*eventBytes, max(q.bytes, q.Load.Backlog()))
 }
 
 // AwaitConfirmation counts a message whose sender waits for the application, until Confirmed is called. The overlay
@@ -153,7 +196,7 @@ func (q *Queue) makeRoom(b *backlog, cost int) bool {
 // not suffer for those that wait.
 func (q *Queue) isDroppable(b *backlog) bool {
 	const littleShare = 128
-	return !b.IsWaitedFor() && int64(q.bytes) > q.cfg.Memory.Max()/littleShare
+	return !b.IsWaitedFor() && int64(q.bytes+q.events*eventBytes) > q.cfg.Memory.Max()/littleShare
 }
 
 // longestDroppable returns nil if no backlog is droppable.

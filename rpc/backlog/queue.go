@@ -78,8 +78,10 @@ type Queue struct {
 
 	backlogs    map[string]*backlog // by topic; the one that all topics share has an empty name
 	turns       []*backlog          // one for each event, so that they keep their order while there is credit
+	events      int                 // in them
 	bytes       int
-	unconfirmed int // bytes of the events that the application has received and not confirmed
+	writing     []*Payload // see Written
+	unconfirmed int        // bytes of the events that the application has received and not confirmed
 	// parts is its part of the bytes of the Pool. The subscribers of a message share it.
 	parts int
 
@@ -105,6 +107,7 @@ type backlog struct {
 func (p *Pool) Open(cfg Config, host Host) *Queue {
 	q := &Queue{cfg: cfg, host: host, pool: p, backlogs: map[string]*backlog{}, missed: map[string]*starlingv1.Event{}}
 	q.Load.Limit, q.Load.Application, q.Load.IsMemoryShort = cfg.Limit, cfg.Application, p.isShort
+	q.Load.MarkMax = q.markMax
 	if !cfg.Isolates {
 		q.backlogs[""] = &backlog{ProgressMin: SharedProgress}
 	}
@@ -119,6 +122,7 @@ func (q *Queue) Close() {
 		q.closeBacklog(q.backlogs[topic])
 	}
 	q.turns, q.gapForAll = nil, ""
+	q.Written()
 }
 
 // Bytes returns the size of the events that the application has not received.
@@ -184,7 +188,7 @@ func (q *Queue) Add(e Event, from peer.ID) bool {
 	if e.GetGap() == 0 {
 		q.covered = 0
 	}
-	if q.continuesGap(b, e) || q.isFull(b, size) || !q.makeRoom(b, e.cost()) || !q.cfg.Memory.Take(e.cost()) {
+	if q.continuesGap(b, e) || q.isFull(b, size) || !q.makeRoom(b, e.cost()) || !q.takeMemory(e) {
 		q.miss(b, e.Event)
 		return false
 	}
@@ -265,7 +269,7 @@ func (q *Queue) miss(b *backlog, e *starlingv1.Event) {
 	if gap == nil {
 		gap = &starlingv1.Event{Topic: e.GetTopic(), Reason: "the application's event queue was full"}
 		q.missed[e.GetTopic()] = gap
-		q.cfg.Memory.Add(flow.MessageSize)
+		q.cfg.Memory.Add(eventBytes)
 		q.push(b, Event{Event: gap})
 	}
 	gap.Gap = uint32(min(uint64(gap.GetGap())+uint64(max(e.GetGap(), e.GetCount(), 1)), math.MaxUint32))

@@ -11,6 +11,9 @@ import (
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
+// conflictsBytes is the size at which a list of conflicts ends.
+const conflictsBytes = 1 << 20
+
 // ListConflicts returns the keys with different values that were written at the same time.
 func (s *Service) ListConflicts(ctx context.Context, r *starlingv1.ListConflictsRequest) (*starlingv1.ListConflictsResponse, error) {
 	begin := s.awaitEntries
@@ -30,7 +33,7 @@ func (s *Service) ListConflicts(ctx context.Context, r *starlingv1.ListConflicts
 		return !mayRead[c.Bucket]
 	})
 	size, fit := 0, 0
-	for ; fit < len(all) && size < responseBytes; fit++ {
+	for ; fit < len(all) && size < conflictsBytes; fit++ {
 		for _, v := range all[fit].Values {
 			size += len(all[fit].Key) + len(v.Value)
 		}

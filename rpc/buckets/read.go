@@ -22,7 +22,10 @@ const (
 	// memoryInterval is the time between two attempts to get memory for changes.
 	memoryInterval = time.Second
 	// responseBytes is the size at which a response with changes ends. It can be larger by the entries of one key.
-	responseBytes = 1 << 20
+	// After a restart of the sidecar, all workers fill their mirrors at once, and each session holds a few responses.
+	responseBytes = 64 << 10
+	// itemBytes is what each key adds to that size, because small entries need more memory than their values.
+	itemBytes = 128
 )
 
 // encode returns the value in the overlay: the media type, a zero byte and the data.
@@ -220,9 +223,6 @@ func (s *Service) WatchEntries(ctx context.Context, r *starlingv1.WatchEntriesRe
 		got := s.since(r.GetBucket(), r.GetPrefix(), revision, r.GetResume())
 		if got.due {
 			b, taken, err := s.take(ctx, Size(got.Items))
-			if err != nil && revision == "" {
-				return err
-			}
 			if err != nil {
 				select {
 				case <-time.After(memoryInterval):

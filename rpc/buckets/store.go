@@ -308,7 +308,7 @@ func (s *Store) Since(bucket, prefix string, p Position, limit int) Changes {
 			break
 		}
 		out.Items = append(out.Items, it.show(bucket, c.key[len(bucket)+1:]))
-		size += out.Items[len(out.Items)-1].size()
+		size += itemBytes + out.Items[len(out.Items)-1].size()
 		last = c.revision
 	}
 	if out.More {

@@ -10,13 +10,13 @@ const (
 )
 
 // rankOf returns the rank of a method's recovery.
-func (m *Machine) rankOf(method string) rank { return m.rank(m.recoveryOf(method)) }
+func (w *Worker) rankOf(method string) rank { return w.rank(w.recoveryOf(method)) }
 
-func (m *Machine) rank(recovery string) rank {
+func (w *Worker) rank(recovery string) rank {
 	switch {
-	case recovery == "" || m.settings.Recoveries()[recovery] != recovery:
+	case recovery == "" || w.handlers.Recoveries()[recovery] != recovery:
 		return rankFlush
-	case len(m.recoveredBy(recovery)) > 1:
+	case len(w.recoveredBy(recovery)) > 1:
 		return rankBoth
 	default:
 		return rankReload
@@ -24,23 +24,23 @@ func (m *Machine) rank(recovery string) rank {
 }
 
 // recoveryOf returns the method that makes up for a missed one, or an empty string.
-func (m *Machine) recoveryOf(method string) string {
-	if causes := m.causesOf(method); len(causes) > 0 {
-		return m.settings.Recoveries()[causes[0]]
+func (w *Worker) recoveryOf(method string) string {
+	if causes := w.causesOf(method); len(causes) > 0 {
+		return w.handlers.Recoveries()[causes[0]]
 	}
 	return ""
 }
 
 // causesOf returns the configured methods that a miss stands for. A missed flush stands for its purges.
-func (m *Machine) causesOf(method string) []string {
-	if m.settings.Recoveries()[method] != "" {
+func (w *Worker) causesOf(method string) []string {
+	if w.handlers.Recoveries()[method] != "" {
 		return []string{method}
 	}
-	return m.recoveredBy(method)
+	return w.recoveredBy(method)
 }
 
-func (m *Machine) recoveredBy(recovery string) (methods []string) {
-	for method, other := range m.settings.Recoveries() { // any order: no caller depends on it
+func (w *Worker) recoveredBy(recovery string) (methods []string) {
+	for method, other := range w.handlers.Recoveries() { // any order: no caller depends on it
 		if other == recovery {
 			methods = append(methods, method)
 		}
@@ -48,6 +48,6 @@ func (m *Machine) recoveredBy(recovery string) (methods []string) {
 	return methods
 }
 
-func (m *Machine) hasUndeclaredRecovery(method string) bool {
-	return m.recoveryOf(method) != "" && !m.settings.IsDeclared(method)
+func (w *Worker) hasUndeclaredRecovery(method string) bool {
+	return w.recoveryOf(method) != "" && !w.handlers.IsDeclared(method)
 }

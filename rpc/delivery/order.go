@@ -14,12 +14,16 @@ import (
 // messages of its sender. Its body is a call, which reaches only the targets and has a result for each. They arrive in any
 // order. Later messages to the same address wait for the body, and no other address or sender does (invariant T1).
 
-// sequence has the messages of one sender to one address, in their order. It exists only while the first body is missing.
+// sequence has the messages of one sender to one address, in their order. It exists only while the first body is
+// missing, or waits for applications.
 type sequence struct {
 	sequenceKey
 
 	slots   []*slot
 	movedAt time.Time // when the body of the first slot last arrived
+	// heldUntil is zero unless the first body waits for applications, see Host.HoldsUntil.
+	heldUntil time.Time
+	isFlushed bool // no body waits for them any more
 }
 
 type sequenceKey struct {
@@ -194,6 +198,8 @@ func (m *Machine) dropBody(place *slot, why string) {
 	place.body, place.isLost = nil, true
 	if place.sequence == nil {
 		delete(m.slots, place.key)
+	} else {
+		m.advance(place.sequence) // it may have waited for applications
 	}
 }
 
@@ -216,7 +222,11 @@ func (m *Machine) advance(s *sequence) {
 	var lost uint64
 	for len(s.slots) > 0 {
 		place := s.slots[0]
-		if place.body == nil && place.whole == nil && !place.isLost {
+		s.heldUntil = time.Time{}
+		if place.body != nil && !s.isFlushed {
+			s.heldUntil = m.host.HoldsUntil(place.body, place.deadline.Add(-place.body.Budget))
+		}
+		if !s.heldUntil.IsZero() || (place.body == nil && place.whole == nil && !place.isLost) {
 			break
 		}
 		s.slots[0], s.slots = nil, s.slots[1:]
@@ -279,8 +289,11 @@ func (m *Machine) release(place *slot) Output {
 	return Execute{place.body}
 }
 
-// giveUpAt returns when the first body of a sequence counts as lost. It may have been in a queue behind the previous one.
+// giveUpAt returns when the wait for the first slot ends. A missing body may have been in a queue behind the previous one.
 func (s *sequence) giveUpAt() time.Time {
+	if !s.heldUntil.IsZero() {
+		return s.heldUntil
+	}
 	first := s.slots[0]
 	return deadline.Later(first.since, s.movedAt).Add(bodyWait + time.Duration(first.size)*time.Second/slowBytes)
 }
@@ -290,7 +303,16 @@ func (m *Machine) flush(s *sequence) {
 	for _, place := range s.slots {
 		place.isLost = place.body == nil
 	}
+	s.isFlushed = true
 	m.advance(s)
+}
+
+// Resume delivers the bodies that no longer wait for applications.
+func (m *Machine) Resume(now time.Time) {
+	m.now = now
+	for _, s := range sorted(m.sequences, func(s *sequence) bool { return !s.heldUntil.IsZero() }, compareSequences) {
+		m.advance(s)
+	}
 }
 
 // flushSender empties the sequences of a sender in some streams, so that a gap can follow their messages.
@@ -308,7 +330,7 @@ func compareSequences(a, b *sequence) int {
 func (m *Machine) wakeSequences() {
 	for _, s := range sorted(m.sequences, func(s *sequence) bool { return m.isDue(s.giveUpAt()) }, compareSequences) {
 		for len(s.slots) > 0 && deadline.Due(m.now, s.giveUpAt()) {
-			s.slots[0].isLost = true
+			s.slots[0].isLost = s.slots[0].body == nil
 			m.advance(s)
 		}
 	}

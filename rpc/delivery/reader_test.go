@@ -86,3 +86,5 @@ func TestAReaderThatBeginsAgainDeliversNoMessageTwice(t *testing.T) { // T1
 		}
 	}
 }
+
+func (*subscriber) HoldsUntil(*protocol.Dispatch, time.Time) time.Time { return time.Time{} }

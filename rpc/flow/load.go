@@ -18,6 +18,8 @@ type Load struct {
 	IsBlocked bool
 	// IsMemoryShort reports whether the queues of all applications together have too much. It can be nil.
 	IsMemoryShort func() bool
+	// MarkMax returns a further limit for the backlog above which sources are held back. It can be nil.
+	MarkMax func() int
 
 	// all is the sum of the accounts that are waited for. It holds back whole nodes while the Load is crowded.
 	all       Account
@@ -108,7 +110,12 @@ func (l *Load) Congested() bool { return len(l.congested) > 0 }
 // Backlog returns the sum of the accounts that are waited for.
 func (l *Load) Backlog() int { return l.all.backlog }
 
-func (l *Load) mark() int { return min(markMax, l.Limit/4) }
+func (l *Load) mark() int {
+	if l.MarkMax != nil {
+		return min(markMax, l.Limit/4, max(l.MarkMax(), MessageSize))
+	}
+	return min(markMax, l.Limit/4)
+}
 
 // share returns the backlog above which an account is congested. All shares together are at most half of the queue.
 func (l *Load) share() int {

@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/starlingmesh/starling/internal/base/memory"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc"
 	"github.com/starlingmesh/starling/rpc/api"
@@ -19,7 +20,7 @@ import (
 func (s *Server) intercept(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
 		info, _ := connect.CallInfoForServerContext(ctx)
-		err := next(ctx, spec, &exchange{ServerStream: stream, ctx: ctx, info: info})
+		err := next(ctx, spec, &exchange{ServerStream: stream, srv: s, ctx: ctx, info: info})
 		isSession := spec.StreamType == connect.StreamTypeBidi // it can end with the same error as its calls
 		if refused, ok := errors.AsType[*api.Error](err); ok && s.svc != nil && !isSession {
 			_ = s.svc.Refused(refused) // the same error
@@ -31,6 +32,7 @@ func (s *Server) intercept(next connect.ServerFunc) connect.ServerFunc {
 // An exchange has the messages of one request and its response.
 type exchange struct {
 	connect.ServerStream
+	srv  *Server
 	ctx  context.Context
 	info *connect.CallInfo
 }
@@ -59,7 +61,39 @@ func (e *exchange) Send(m any) error {
 			return err
 		}
 	}
+	departure, err := e.awaitMemory(m)
+	if err != nil {
+		return err
+	}
+	if departure != nil {
+		defer departure.End()
+	}
 	return e.ServerStream.Send(m) //nolint:wrapcheck // package connect checks the error
+}
+
+// awaitMemory waits until a message with requests or events may be encoded. Their payload counts once for all workers,
+// but package connect makes a copy for each. It returns nil for other messages, and for small ones.
+func (e *exchange) awaitMemory(m any) (*memory.Arrival, error) {
+	const largeFrom = 64 << 10
+	var size int
+	switch m := m.(type) {
+	case *starlingv1.PollResponse:
+		size = payloadBytes(m.GetRequest(), m.GetEvent())
+	case *starlingv1.SessionResponse:
+		for _, f := range m.GetFrames() {
+			size += payloadBytes(f.GetRequest(), f.GetEvent())
+		}
+	}
+	if size < largeFrom {
+		return nil, nil //nolint:nilnil // it needs no memory
+	}
+	w, _ := e.ctx.Value(responseKey{}).(*response)
+	stop := func() { _ = w.conn.SetWriteDeadline(past) }
+	return e.srv.departures.Begin(e.ctx, memory.Sender{}, size, stop) //nolint:wrapcheck // it is that of the context
+}
+
+func payloadBytes(r *starlingv1.Request, e *starlingv1.Event) int {
+	return len(r.GetPayload().GetData()) + len(e.GetPayload().GetData())
 }
 
 // received is called for each message after it was decoded.

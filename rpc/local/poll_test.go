@@ -85,8 +85,8 @@ func (p pollers) wantUnknown(lease string) {
 
 func (p pollers) reply(lease string, r *starlingv1.Request) {
 	p.Helper()
-	if out, err := p.respond(&starlingv1.RespondRequest{Lease: lease, Reply: &starlingv1.Reply{Id: r.GetId()}}); err != nil || out.GetLate() {
-		p.Errorf("Respond returned %v, %v", out, err)
+	if late, err := p.respond(lease, &starlingv1.Reply{Id: r.GetId()}); err != nil || late {
+		p.Errorf("Respond returned %v, %v", late, err)
 	}
 }
 
@@ -176,5 +176,37 @@ func TestALeaseThatHasLostItsRequestsReceivesNewOnes(t *testing.T) {
 		if p.take(poll).GetRequest() == nil {
 			t.Error("the lease received no request")
 		}
+	})
+}
+
+func TestAPollCarriesTheReplyToTheLastRequest(t *testing.T) {
+	testLeases(t, func(p pollers) {
+		lease := p.serve("m")
+		replyTo := func(out *starlingv1.PollResponse) *starlingv1.Reply {
+			empty := &starlingv1.Reply_Payload{Payload: &starlingv1.Payload{}}
+			return &starlingv1.Reply{Id: out.GetRequest().GetId(), Outcome: empty}
+		}
+		firstVerdict, secondVerdict := p.call("m"), p.call("m")
+		first := p.take(&starlingv1.PollRequest{Lease: lease})
+
+		second := p.take(&starlingv1.PollRequest{Lease: lease, Reply: replyTo(first)})
+		p.wantVerdict(firstVerdict, "replied")
+		again := p.take(&starlingv1.PollRequest{Lease: lease, Reply: replyTo(first), Wait: "1ms"})
+		if second.GetLate() || !again.GetLate() {
+			p.Errorf("late is %t and then %t, want it only for the repeated reply", second.GetLate(), again.GetLate())
+		}
+
+		for reason, r := range map[api.Reason]*starlingv1.PollRequest{
+			api.BadRequest:   {Lease: lease, Reply: &starlingv1.Reply{}},
+			api.LeaseUnknown: {Methods: []string{"m"}, Reply: replyTo(second)},
+		} {
+			_, err := p.poll(p.Context(), r)
+			if refused, _ := errors.AsType[*api.Error](err); refused == nil || refused.Reason != reason {
+				p.Errorf("%v: the error is %v, want %s", r, err, reason)
+			}
+		}
+
+		p.take(&starlingv1.PollRequest{Lease: lease, Reply: replyTo(second), Release: true})
+		p.wantVerdict(secondVerdict, "replied")
 	})
 }

@@ -39,7 +39,11 @@ func (c *calls) Poll(ctx context.Context, r *starlingv1.PollRequest) (*starlingv
 
 // Respond returns the reply to a request that Poll returned.
 func (c *calls) Respond(_ context.Context, r *starlingv1.RespondRequest) (*starlingv1.RespondResponse, error) {
-	return c.srv.leases.respond(r)
+	late, err := c.srv.leases.respond(r.GetLease(), r.GetReply())
+	if err != nil {
+		return nil, err
+	}
+	return &starlingv1.RespondResponse{Late: late}, nil
 }
 
 // members serves MembershipService. The unary methods are those of rpc.Service.

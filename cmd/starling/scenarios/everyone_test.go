@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,18 +57,18 @@ func TestHowManyWorkersARequestReaches(t *testing.T) {
 		{"call node-2 delete", 1, 1},
 		{"cast node-2 delete", 1, 1},
 	}
-	for _, third := range []client.HandlerOptions{plain, asJob} { // one job among the workers is enough
+	for _, options := range []client.HandlerOptions{plain, asJob} {
 		inCluster(t, withoutYAML, func(t *testing.T, w world) {
-			workers := startWorkers(w, plain, plain, third)
+			workers := startWorkers(w, options, options, options)
 			for _, c := range commands {
 				want, before := c.plain, deletions(workers)
-				if third.OneApplication {
+				if options.OneApplication {
 					want = c.jobs
 				}
 				w.must(w.Node(1), c.line)
 				w.Sleep(spread)
 				if got := deletions(workers) - before; got != want {
-					t.Errorf("%s ran %d times with %+v, want %d", c.line, got, third, want)
+					t.Errorf("%s ran %d times with %+v, want %d", c.line, got, options, want)
 				}
 			}
 		})
@@ -183,4 +184,105 @@ func TestAddingARecoveryFlushesNoConnectedWorker(t *testing.T) {
 
 		wantWorkers(t, "1 deleted, 0 cleared", older)
 	})
+}
+
+// A program serves delete, and a recovery with its own name.
+type program struct {
+	app       *nodetest.App
+	recovered atomic.Int64
+}
+
+func startProgram(w world, recovery string) *program {
+	p := &program{app: w.Node(2).ConnectStartedAt(time.Now(), client.Options{})}
+	if recovery != "" {
+		p.app.Serve(recovery, countInto(&p.recovered))
+	}
+	o := client.HandlerOptions{Recover: recovery}
+	check(w.t, p.app.HandleWith(w.t.Context(), "delete", o, countInto(new(atomic.Int64))))
+	return p
+}
+
+func TestEachProgramGetsTheRecoveryThatItHasNamed(t *testing.T) {
+	for name, miss := range map[string]func(w world, pages, prices *program){
+		"the node is cut off": func(w world, _, _ *program) {
+			w.Partition(w.Node(2))
+			w.run(w.Node(1), "multicall delete --node node-2 --timeout 1s")
+			w.Sleep(severalAreDown)
+			w.Heal()
+		},
+		"one program finds the next sidecar late": func(w world, pages, _ *program) {
+			pages.app.Pause()
+			w.Node(2).Kill()
+			w.run(w.Node(1), "multicall delete --node node-2 --timeout 1s")
+			w.Node(2).Start()
+			w.Sleep(30 * time.Second)
+			pages.app.Resume()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, withoutYAML, func(t *testing.T, w world) {
+				w.Sleep(time.Second)
+				pages, prices := startProgram(w, "pages.clear"), startProgram(w, "prices.clear")
+				startProgram(w, "") // it must not remove the recoveries of the others
+				w.Sleep(restart.Arrival + time.Minute)
+				pages.recovered.Store(0)
+				prices.recovered.Store(0)
+
+				miss(w, pages, prices)
+				w.Sleep(2 * time.Minute)
+
+				if a, b := pages.recovered.Load(), prices.recovered.Load(); a != 1 || b != 1 {
+					t.Errorf("the programs were recovered %d and %d times, want once each", a, b)
+				}
+			})
+		})
+	}
+}
+
+func TestAConfirmedAbcastWaitsForTheWorkersAfterARestartAndKeepsItsPlace(t *testing.T) {
+	confirms := map[string]client.CallOption{"node": client.ConfirmNode(), "handler": client.ConfirmHandler()}
+	for name, confirm := range confirms {
+		for _, lateWorkers := range []int{1, 3} {
+			inCluster(t, nodetest.Options{Nodes: 1, NoApps: true}, func(t *testing.T, w world) {
+				node := w.Node(1)
+				var apps []*nodetest.App
+				var got [3]chan string
+				for n := range got {
+					got[n] = make(chan string, 2)
+					apps = append(apps, node.ConnectStartedAt(time.Now(), client.Options{Handlers: 1}))
+					apps[n].Serve("delete", func(_ context.Context, r *client.Request) (client.Payload, error) {
+						got[n] <- string(r.Payload.Data)
+						return client.Payload{}, nil
+					})
+				}
+				w.Sleep(time.Minute)
+				for _, late := range apps[:lateWorkers] {
+					late.Pause()
+				}
+				node.Stop()
+				node.Start()
+				w.Sleep(restart.Reconnect / 4)
+
+				sender := node.Connect(client.Options{})
+				go func() {
+					_, err := sender.Abcast(t.Context(), "delete", client.Text("first"), confirm)
+					check(t, err)
+				}()
+				w.Sleep(restart.Reconnect / 8)
+				_, err := sender.Abcast(t.Context(), "delete", client.Text("second"))
+				check(t, err)
+				w.Sleep(restart.Reconnect / 8)
+				for _, late := range apps[:lateWorkers] {
+					late.Resume()
+				}
+				w.Sleep(time.Minute)
+
+				for n := range got {
+					if len(got[n]) != 2 || <-got[n] != "first" {
+						t.Errorf("%v, %d late: worker %d did not get both abcasts in order", name, lateWorkers, n+1)
+					}
+				}
+			})
+		}
+	}
 }

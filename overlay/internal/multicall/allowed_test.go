@@ -11,8 +11,9 @@ import (
 
 // allowed has the values of executed that each verdict may have.
 var allowed = map[protocol.Verdict][]protocol.Executed{
-	protocol.Replied: {protocol.ExecutedYes}, protocol.AppError: {protocol.ExecutedYes}, protocol.ResultLost: {protocol.ExecutedYes},
-	protocol.NoHandler: {protocol.ExecutedNo}, protocol.Overloaded: {protocol.ExecutedNo}, protocol.Rejected: {protocol.ExecutedNo},
+	protocol.Replied: {protocol.ExecutedYes, protocol.ExecutedMaybe}, protocol.AppError: {protocol.ExecutedYes},
+	protocol.ResultLost: {protocol.ExecutedYes, protocol.ExecutedMaybe},
+	protocol.NoHandler:  {protocol.ExecutedNo}, protocol.Overloaded: {protocol.ExecutedNo}, protocol.Rejected: {protocol.ExecutedNo},
 	protocol.HandlerGone: {protocol.ExecutedMaybe}, protocol.TimedOut: {protocol.ExecutedNo, protocol.ExecutedMaybe}, protocol.Lost: {protocol.ExecutedMaybe},
 	protocol.Down: {protocol.ExecutedNo, protocol.ExecutedMaybe}, protocol.Left: {protocol.ExecutedNo, protocol.ExecutedMaybe},
 	protocol.Unreachable: {protocol.ExecutedNo, protocol.ExecutedMaybe}, protocol.NotAttempted: {protocol.ExecutedNo},
@@ -78,12 +79,19 @@ func (j *verdictCheck) wrong(i int, v protocol.CallVerdict) string {
 // large is the size of a reply that relays do not forward.
 const large = 9000
 
+// joined returns the reply of a node of which one worker has not run the call.
+func joined(payload string) protocol.Result {
+	r := reply(payload)
+	r.Executed = protocol.ExecutedMaybe
+	return r
+}
+
 // resultOf returns the result of a node, which is chosen once.
 func (j *verdictCheck) speaks(i int) protocol.Result {
 	w, spoke := j.word[i]
 	if !spoke {
 		w = rapid.SampledFrom([]protocol.Result{
-			reply("x"), reply(string(make([]byte, large))),
+			reply("x"), reply(string(make([]byte, large))), joined(string(make([]byte, large))),
 			{Outcome: protocol.AppError, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished, Code: "e"},
 			{Outcome: protocol.ResultLost, Executed: protocol.ExecutedYes, Stage: protocol.StageFinished},
 			{Outcome: protocol.NoHandler, Executed: protocol.ExecutedNo, Stage: protocol.StageReceived},

@@ -294,6 +294,24 @@ func TestAReplyThatWasDroppedIsReportedAsLost(t *testing.T) {
 	}
 }
 
+func TestADroppedReplyOfSeveralWorkersKeepsItsExecuted(t *testing.T) {
+	s := newSingle(t, 3, func(c *Config) { c.Receiver.KeptBytes = 10 })
+	p := s.pooled(1)
+	first, second := s.direct(1, 1), s.direct(1, 2)
+	s.on(p, 1, first)
+	s.on(p, 1, second)
+	s.result(first.Call.ID, joined("sixsix"))
+	s.result(second.Call.ID, joined("sixsix"))
+	s.did()
+
+	s.on(p, 1, first)
+
+	r := outputs[protocol.Answer](s)[0].Result.Result
+	if r.Outcome != protocol.ResultLost || r.Executed != protocol.ExecutedMaybe {
+		t.Errorf("the result of the dropped reply is %+v", r)
+	}
+}
+
 // A window that was dropped may have seen a call that arrives late. Such a call does not run.
 func TestACallOlderThanADroppedWindowDoesNotRun(t *testing.T) {
 	s := newSingle(t, 40, func(c *Config) { c.Receiver.CallersMax = 20 })

@@ -86,7 +86,8 @@ func (n *Node) receive(from peer.ID, r *protocol.Request) {
 
 // readEvents gives the application the events for which it has credit.
 func (n *Node) readEvents() {
-	for e, _ := n.queue.Next(); e != nil; e, _ = n.queue.Next() {
+	defer n.queue.Written()
+	for e := n.queue.Next(); e != nil; e = n.queue.Next() {
 		s := n.subscription(e.GetTopic())
 		if e.GetGap() > 0 {
 			n.cluster.noteGap(s)

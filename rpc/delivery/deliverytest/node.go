@@ -246,3 +246,6 @@ func (*Node) Wake() {}
 func (n *Node) Removed(e *starlingv1.Event, _ backlog.Why) {
 	n.cluster.fail("T5: %s works, and has no room for a message of %s", n.id.Short(), e.GetTopic())
 }
+
+// HoldsUntil implements [delivery.Host].
+func (*Node) HoldsUntil(*protocol.Dispatch, time.Time) time.Time { return time.Time{} }

@@ -79,6 +79,10 @@ type target struct {
 	request direct.Request
 	stage   protocol.Stage // that the target or another node has reported; 0: none
 	done    bool           // it has its verdict
+
+	// executed is that of a result whose reply must be fetched. A reply that joins the results of several workers does
+	// not prove that each one ran.
+	executed protocol.Executed
 }
 
 // isGone reports whether the target is known to be down, or has left the cluster.

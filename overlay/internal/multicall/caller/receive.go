@@ -219,6 +219,7 @@ func (c *Calls) result(now time.Time, k *call, r protocol.NodeResult, out *proto
 	case int(r.Result.Size) > len(r.Result.Payload):
 		k.confirm(now, t, protocol.StageFinished)
 		t.request.To = t.member
+		t.executed = r.Result.Executed
 		c.requests.Fetch(now, &t.request, int(r.Result.Size))
 	default:
 		if r.Result.Outcome == protocol.Replied {

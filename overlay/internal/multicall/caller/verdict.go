@@ -109,7 +109,7 @@ func (k *call) gone(t *target) protocol.CallVerdict {
 // replyLost returns the verdict of a target whose reply is too large to be returned with others.
 func (k *call) replyLost(t *target, why string) protocol.CallVerdict {
 	v := k.verdict(t, protocol.ResultLost, "the handler replied, but the reply could not be fetched: "+why)
-	v.Executed = protocol.ExecutedYes
+	v.Executed = t.executed
 	return v
 }
 

@@ -137,10 +137,11 @@ type RpcServiceClient interface {
 	// application must read from the stream all the time. If it does not read for 30 seconds while the
 	// sidecar has data for it, the session ends.
 	Session(context.Context) (RpcServiceSessionClientStream, error)
-	// Poll waits for one request or event. With Poll and Respond an application can serve methods
-	// over HTTP/1.1.
+	// Poll waits for one request or event. It can carry the reply to an earlier one. With it, an
+	// application can serve methods over HTTP/1.1.
 	Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error)
-	// Respond returns the reply to a request that the application received from Poll.
+	// Respond returns the reply to a request that the application received from Poll, without
+	// waiting for more work.
 	Respond(context.Context, *v1.RespondRequest) (*v1.RespondResponse, error)
 	// ListTopics returns the busiest topics of the cluster, with their subscribers and rates.
 	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
@@ -233,10 +234,11 @@ type RpcServiceHandler interface {
 	// application must read from the stream all the time. If it does not read for 30 seconds while the
 	// sidecar has data for it, the session ends.
 	Session(context.Context, RpcServiceSessionServerStream) error
-	// Poll waits for one request or event. With Poll and Respond an application can serve methods
-	// over HTTP/1.1.
+	// Poll waits for one request or event. It can carry the reply to an earlier one. With it, an
+	// application can serve methods over HTTP/1.1.
 	Poll(context.Context, *v1.PollRequest) (*v1.PollResponse, error)
-	// Respond returns the reply to a request that the application received from Poll.
+	// Respond returns the reply to a request that the application received from Poll, without
+	// waiting for more work.
 	Respond(context.Context, *v1.RespondRequest) (*v1.RespondResponse, error)
 	// ListTopics returns the busiest topics of the cluster, with their subscribers and rates.
 	ListTopics(context.Context, *v1.ListTopicsRequest) (*v1.ListTopicsResponse, error)
