@@ -337,3 +337,38 @@ func TestTheResultOfOneWorkerNamesItsProcess(t *testing.T) {
 		}
 	}
 }
+
+func TestMirrorsThatReadSlowlyNeedLittleMemory(t *testing.T) {
+	for keys, size := range map[int]int{400: 10_000, 20_000: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestService(t, withChartBudget)
+			var changes []protocol.StateChange
+			for n := range keys {
+				value := "\x00" + strings.Repeat("x", size)
+				changes = append(changes, protocol.StateChange{Owner: nodeID(2), Key: fmt.Sprint("b/", n), Value: value})
+			}
+			s.Handle(protocol.StateChanged{Changes: changes})
+			watch := &starlingv1.StartCall_WatchEntries{WatchEntries: &starlingv1.WatchEntriesRequest{Bucket: "b"}}
+			before := heapBytes()
+
+			var writing []*starlingv1.ServerFrame
+			for _, a := range s.crowd(64) {
+				if err := a.start(&starlingv1.StartCall{Id: 1, What: watch}); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				writing = append(writing, s.take(a)...)
+				synctest.Wait()
+			}
+
+			if used := heapBytes() - before; used > chartBudget/2 {
+				t.Errorf("mirrors of %d keys need %d MiB", keys, used>>20)
+			}
+			for _, f := range writing {
+				if f.GetUpdate() == nil {
+					t.Fatalf("a mirror got %v", f)
+				}
+			}
+		})
+	}
+}

@@ -25,7 +25,7 @@ const (
 	// After a restart of the sidecar, all workers fill their mirrors at once, and each session holds a few responses.
 	responseBytes = 64 << 10
 	// itemBytes is what each key adds to that size, because small entries need more memory than their values.
-	itemBytes = 128
+	itemBytes = 256
 )
 
 // encode returns the value in the overlay: the media type, a zero byte and the data.
