@@ -49,6 +49,8 @@ const (
 	Ordered      Kind = "ordered"      // the job in Key from the node in To; Value is its form
 	Worked       Kind = "worked"       // on the job in Key; N is the number of missed ones
 	Led          Kind = "led"          // the work for the role in Subject
+	Flooded      Kind = "flooded"      // the workers of the node in To with N abcasts; Counts has what each one got
+	Surveyed     Kind = "surveyed"     // its N workers with the multicall in Key; Counts has how many ran it
 )
 
 // An Outcome is how a request ended.
@@ -76,6 +78,7 @@ type Event struct {
 	Incomplete      bool // the result was marked as incomplete
 	Batch, Failures int  // of a rolling call
 	To              []string
+	Counts          []int
 	Except          string // the node that a message is not for
 	HasMirror       bool
 	Mirrored        string // what the mirror of the writer had when the write returned
@@ -86,6 +89,9 @@ func (e Event) String() string {
 	words := []string{fmt.Sprintf("%9.4f..%.4f", e.Begin.Seconds(), e.End.Seconds()), e.Node, string(e.Kind), e.Subject, e.Key, e.Value}
 	if e.N != 0 {
 		words = append(words, fmt.Sprint("#", e.N))
+	}
+	if e.Counts != nil {
+		words = append(words, fmt.Sprint(e.Counts))
 	}
 	if e.Except != "" {
 		words = append(words, "except", e.Except)
@@ -132,6 +138,7 @@ func (h History) Check() []Violation {
 	c.checkRoles()
 	c.checkSlowRole()
 	c.checkJobs()
+	c.checkCrowds()
 	return c.violations
 }
 

@@ -60,6 +60,9 @@ func correct() (order []string, events map[string]*Event) {
 	}
 	add("work", 87, "b", Event{Kind: Worked, Key: "done", N: 1})
 
+	add("flood", 88, "a", Event{Kind: Flooded, N: 3, Counts: []int{3, 3}})
+	add("survey", 88, "a", Event{Kind: Surveyed, N: 2, Counts: []int{1}, Results: results()[:2]})
+
 	add("partition", 40, "", Event{Kind: Disturbed, End: 70 * time.Second})
 	add("term", 1, "a", Event{Kind: Led, Subject: anyRole, End: 20 * time.Second})
 	add("next term", 20, "b", Event{Kind: Led, Subject: anyRole, End: 90 * time.Second})
@@ -112,6 +115,11 @@ func TestEachRuleFindsAPlantedMistake(t *testing.T) {
 		"a job ran twice":                             func(e events) { *e["see"] = *e["work"] },
 		"a worker that stopped dropped a job":         func(e events) { e["work"].Outcome = Unknown },
 		"accepted casts disappeared without a report": func(e events) { e["work"].N = 0 },
+
+		"a worker has lost an abcast":                     func(e events) { e["flood"].Counts[1] = 2 },
+		"an abcast to many workers has failed":            func(e events) { e["flood"].Counts = nil },
+		"a worker has no result":                          func(e events) { e["survey"].N = 3 },
+		"a worker did not run although its result is yes": func(e events) { e["survey"].Counts[0] = 0 },
 
 		"two leaders overlap without a fault":            func(e events) { e["slow"].End += time.Second },
 		"a leader took the role back from its successor": func(e events) { e["slow return"].Begin -= 2 * time.Second },

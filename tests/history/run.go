@@ -66,9 +66,10 @@ const (
 	PartitionStop Fault = "partition-stop"
 	Rollout       Fault = "rollout"  // replace each node, as soon as the previous one has joined
 	Overload      Fault = "overload" // it needs virtual time, because a busy machine makes applications hang
+	Crowd         Fault = "crowd"    // an overload of many workers on one node; it needs virtual time too
 )
 
-// Faults are all faults except Overload.
+// Faults are all faults except Overload and Crowd.
 var Faults = []Fault{Kill, Stop, KillReplace, StopReplace, KillTwo, StopTwo, Pause, Delay, Partition, PartitionKill, PartitionStop, Rollout}
 
 // A Plan describes a run.
@@ -78,6 +79,8 @@ type Plan struct {
 	Faults []Fault
 	// Growth is the factor by which the pauses of applications grow after a fault. A larger one saves CPU time. The default is 5.
 	Growth int
+	// Workers is the size of a Crowd. By default, the seed selects up to 64.
+	Workers int
 	// FixedKeys makes the applications write only a fixed set of keys, so that the state need not grow.
 	FixedKeys bool
 	// AfterFault is called when all nodes have joined again. It can be nil.
@@ -310,6 +313,8 @@ func (r *run) cause(f Fault) {
 		}
 	case Overload:
 		r.overload()
+	case Crowd:
+		r.crowd(r.apps[order[0]], order[1])
 	case Pause:
 		r.stir()
 		e := Event{Kind: Paused, Node: order[0], Begin: r.now()}

@@ -24,6 +24,9 @@ var (
 	output = flag.String("output", "", "a directory for the whole history and the logs of each run that fails")
 )
 
+// chartBudget is what a sidecar with the chart's 128 MiB has for requests, replies and queues.
+const chartBudget = 91 << 20
+
 // virtual is a Cluster in virtual time.
 type virtual struct {
 	*nodetest.Cluster
@@ -33,7 +36,7 @@ type virtual struct {
 
 func newVirtual(t *testing.T, seed uint64) virtual {
 	return virtual{listed: map[string]*nodetest.Node{}, Cluster: nodetest.New(t, nodetest.Options{
-		Seed: seed, NoApps: true,
+		Seed: seed, NoApps: true, Budget: chartBudget,
 		Config: "forward: [{method: " + ForwardedMethod + ", url: 'http://127.0.0.1:8080/'}]",
 		ConfigOf: func(n *nodetest.Node) string {
 			return fmt.Sprintf("discovery: {sources: [{kind: file, path: %s/contacts, format: list, refresh: 2s, complete: true}]}", n.Dir())
@@ -97,7 +100,7 @@ func (v virtual) check(t *testing.T, p Plan) History {
 
 func TestPromisesHoldUnderRandomFaults(t *testing.T) {
 	quick.SkipHeavy(t)
-	kinds := append(slices.Clip(Faults), Overload)
+	kinds := append(slices.Clip(Faults), Overload, Crowd)
 	if *only != "" {
 		kinds = nil
 		for kind := range strings.SplitSeq(*only, ",") {
@@ -139,7 +142,7 @@ func TestLastingOverloadLosesNothing(t *testing.T) {
 	quick.SkipHeavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		seed := nodetest.Seed(t)
-		newVirtual(t, seed).check(t, Plan{Seed: seed, Nodes: 3, Faults: []Fault{Overload}})
+		newVirtual(t, seed).check(t, Plan{Seed: seed, Nodes: 3, Faults: []Fault{Overload, Crowd}, Workers: 64})
 	})
 }
 
