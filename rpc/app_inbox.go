@@ -30,6 +30,16 @@ func doneFrame(done *starlingv1.CallDone) *starlingv1.ServerFrame {
 	return &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Done{Done: done}}
 }
 
+func requestFrame(r *starlingv1.Request) *starlingv1.ServerFrame {
+	both := &struct { // one allocation instead of two
+		frame   starlingv1.ServerFrame
+		request starlingv1.ServerFrame_Request
+	}{}
+	both.request.Request = r
+	both.frame.Frame = &both.request
+	return &both.frame
+}
+
 // inbox is the queue for the results of calls. It belongs to an application, or to one unary call. Service.mu guards it.
 type inbox struct {
 	ready chan struct{} // has a value if there may be something to take; capacity 1
@@ -62,6 +72,9 @@ func (b *inbox) clear(held *memory.Budget) {
 
 // Ready has a value when Take may have frames.
 func (a *App) Ready() <-chan struct{} { return a.inbox.ready }
+
+// Wake gives Ready a value.
+func (a *App) Wake() { a.inbox.wake() }
 
 // putLocked queues a frame. If the application does not read its frames and the queue is full, its session ends.
 func (a *App) putLocked(it item) {
@@ -117,7 +130,7 @@ func (a *App) Take(dst []*starlingv1.ServerFrame, most int) ([]*starlingv1.Serve
 	}
 	for more() && a.requests.hasCredit() && len(a.requests.waiting) > 0 {
 		if r := a.nextTaskLocked(); r != nil {
-			dst = append(dst, &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Request{Request: r}})
+			dst = append(dst, requestFrame(r))
 			size += frameSize + len(r.GetPayload().GetData())
 		}
 	}

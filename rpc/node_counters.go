@@ -62,6 +62,9 @@ func (s *Service) Counters() []CounterValue {
 		if n > 0 {
 			list = append(list, CounterValue{Counter{"verdict", protocol.Verdict(verdict).String()}, n})
 		}
+		if served := s.served[verdict]; served > 0 {
+			list = append(list, CounterValue{Counter{"served", protocol.Verdict(verdict).String()}, served})
+		}
 		if own := n - s.builtIns[verdict]; own > 0 {
 			list = append(list, CounterValue{Counter{"app_verdict", protocol.Verdict(verdict).String()}, own})
 		}

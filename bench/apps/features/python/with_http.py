@@ -47,16 +47,16 @@ class Sidecar(HTTPConnection):
 
 
 def work(sidecar: Sidecar, lease: str) -> None:
+    reply: dict[str, object] | None = None
     while True:
-        polled = sidecar.rpc("Poll", lease=lease)
+        polled = sidecar.rpc("Poll", lease=lease, reply=reply)
+        reply = None
         request = polled.get("request")
         event = polled.get("event")
         if request and request.get("one_way"):
-            sidecar.rpc("Respond", lease=lease, reply={"id": request["id"], "payload": {}})
             arrivals.add(request)
         elif request:
-            payload = {"json": request["payload"]["json"]}
-            sidecar.rpc("Respond", lease=lease, reply={"id": request["id"], "payload": payload})
+            reply = {"id": request["id"], "payload": {"json": request["payload"]["json"]}}
         elif event and not event.get("gap"):
             arrivals.add(event)
 
