@@ -1,0 +1,323 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/rpc/api/rawsession"
+	"github.com/starlingmesh/starling/rpc/client"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
+)
+
+// cacheWorker has a cache whose value is the time of its load.
+type cacheWorker struct {
+	*client.Cache[time.Time]
+
+	app *nodetest.App
+	mu  sync.Mutex
+	log bytes.Buffer
+}
+
+func (w *cacheWorker) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.log.Write(line)
+}
+
+func (w *cacheWorker) logged() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.log.String()
+}
+
+func (w *cacheWorker) loadedAt(key string) time.Time {
+	at, _ := w.Get(context.Background(), key)
+	return at
+}
+
+func loadTime(context.Context, string) (time.Time, error) { return time.Now(), nil }
+
+func newCacheWorker(t *testing.T, n *nodetest.Node, name string) *cacheWorker {
+	t.Helper()
+	w := &cacheWorker{}
+	w.app = n.Connect(client.Options{Log: slog.New(slog.NewTextHandler(w, nil))})
+	var err error
+	w.Cache, err = w.app.Cache(t.Context(), name, loadTime, client.CacheOptions{})
+	succeeds(t, err)
+	return w
+}
+
+// startCaches returns three nodes, each with a worker.
+func startCaches(t *testing.T) (c *nodetest.Cluster, workers []*cacheWorker) {
+	t.Helper()
+	c = nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
+	for _, n := range c.Nodes() {
+		workers = append(workers, newCacheWorker(t, n, "prices"))
+	}
+	c.Sleep(3 * time.Second)
+	return c, workers
+}
+
+// longestStale lets the writer change another cached key twice a second. It returns the longest time for which the
+// reader has served an old value. end runs after 20 seconds.
+func longestStale(c *nodetest.Cluster, writer, reader *cacheWorker, begin, end func()) (longest time.Duration) {
+	const keys = 50
+	for n := range keys {
+		reader.loadedAt(strconv.Itoa(n))
+	}
+	begin()
+	var written []time.Time
+	for step := range 2 * keys {
+		c.Sleep(500 * time.Millisecond)
+		for n := range keys {
+			if at := reader.loadedAt(strconv.Itoa(n)); n < len(written) && !at.After(written[n]) {
+				longest = max(longest, time.Since(written[n]))
+			}
+		}
+		if step == 40 {
+			end()
+		}
+		if step < keys {
+			written = append(written, time.Now())
+			writer.Invalidate(strconv.Itoa(step))
+		}
+	}
+	return longest
+}
+
+func TestNoValueIsStaleForLongDuringAnOutage(t *testing.T) {
+	type change = func(*nodetest.Cluster)
+	for name, outage := range map[string]struct {
+		begin, end change
+		bound      time.Duration // for the workers of that node; it includes the time to notice
+	}{
+		"killed":  {func(c *nodetest.Cluster) { c.Node(1).Kill() }, func(c *nodetest.Cluster) { c.Node(1).Start() }, 5},
+		"stopped": {func(c *nodetest.Cluster) { c.Node(1).Stop() }, func(c *nodetest.Cluster) { c.Node(1).Start() }, 5},
+		"hangs":   {func(c *nodetest.Cluster) { c.Node(1).Pause() }, func(c *nodetest.Cluster) { c.Node(1).Resume() }, 9},
+		"cut off": {func(c *nodetest.Cluster) { c.Partition(c.Node(1)) }, (*nodetest.Cluster).Heal, 12},
+	} {
+		for side, pair := range map[string][2]int{"writer": {0, 1}, "reader": {1, 0}} {
+			t.Run(name+" at the "+side, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c, workers := startCaches(t)
+					writer, reader := workers[pair[0]], workers[pair[1]]
+					stale := longestStale(c, writer, reader, func() { outage.begin(c) }, func() { outage.end(c) })
+					if t.Logf("stale for %v", stale); stale > outage.bound*time.Second {
+						t.Errorf("that is more than %d s", outage.bound)
+					}
+					if log := reader.logged(); !strings.Contains(log, "only 5 seconds") || !strings.Contains(log, "full life") {
+						t.Errorf("the log lacks the beginning or the end:\n%s", log)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestOnlyAnAbsentInstanceWithTheCacheShortensItsEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
+		prices, stock := newCacheWorker(t, c.Node(1), "prices"), newCacheWorker(t, c.Node(1), "stock")
+		restarting := newCacheWorker(t, c.Node(2), "prices")
+		newCacheWorker(t, c.Node(3), "stock")
+		began := prices.loadedAt("hot")
+		restarting.app.Kill()
+		c.Sleep(10 * time.Second)
+		newCacheWorker(t, c.Node(2), "prices")
+		c.Node(3).Kill()
+		c.Sleep(2 * time.Minute)
+
+		if prices.loadedAt("hot") != began || prices.logged() != "" {
+			t.Errorf("the cache that node-3 lacks has %+v, and logs %s", prices.Stats(), prices.logged())
+		}
+		first := stock.loadedAt("hot")
+		c.Sleep(5 * time.Second)
+		if stock.loadedAt("hot") == first || !strings.Contains(stock.logged(), "starling forget node-3") {
+			t.Errorf("the cache of node-3 has %+v, and logs %s", stock.Stats(), stock.logged())
+		}
+		if got := c.Node(1).Metrics()["starling_caches_in_doubt"]; got != 1 {
+			t.Errorf("the metric is %v", got)
+		}
+		status, err := prices.app.Status(t.Context())
+		succeeds(t, err)
+		namesStock := func(f *starlingv1.Finding) bool { return strings.Contains(f.GetFix(), "entries of stock live") }
+		if !slices.ContainsFunc(status.GetFindings(), namesStock) {
+			t.Errorf("the checks show %+v", status.GetFindings())
+		}
+	})
+}
+
+func TestTheFirstInvalidationOfANodeSurvivesAShortCrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, workers := startCaches(t)
+		c.Node(1).Kill()
+		c.Sleep(time.Second)
+		old := workers[1].loadedAt("a")
+		workers[0].Invalidate("a")
+		workers[0].app.Kill()
+		c.Node(1).Start()
+		c.Sleep(5 * time.Second)
+		if workers[1].loadedAt("a") == old {
+			t.Error("the old value stays")
+		}
+	})
+}
+
+func TestAnInvalidationCostsEachWorkerTwoLoads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, workers := startCaches(t)
+		for step := range 100 {
+			if step == 1 {
+				workers[0].Invalidate("a")
+			}
+			for _, w := range workers {
+				w.loadedAt("a")
+			}
+			c.Sleep(time.Second)
+		}
+		for n, w := range workers {
+			if got, want := w.Stats(), (client.CacheStats{Hits: 97, Loads: 3}); got != want {
+				t.Errorf("worker %d has %+v, want %+v", n, got, want)
+			}
+		}
+	})
+}
+
+func TestTooManyInvalidationsWithoutASidecarBecomeOneClear(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, workers := startCaches(t)
+		events, err := workers[1].app.ListenWith(t.Context(), "starling-cache.prices", client.SkipWhenSlow())
+		succeeds(t, err)
+		c.Node(1).Kill()
+		c.Sleep(time.Second)
+		began := time.Now()
+		for n := range 2000 {
+			workers[0].Invalidate(strings.Repeat("k", 1000) + strconv.Itoa(n))
+		}
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the writer waited for %v", waited)
+		}
+		c.Node(1).Start()
+		for e, err := range events {
+			if succeeds(t, err); e.Gap == 0 && len(e.Payload.Data) == 0 {
+				break
+			}
+		}
+	})
+}
+
+// leaselessCache returns a cache whose sidecar sends no lease, like that of the previous release.
+func leaselessCache[V any](
+	t *testing.T, o client.CacheOptions, load func(context.Context, string) (V, error),
+) *client.Cache[V] {
+	t.Helper()
+	answer := func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
+		if f.GetSubscribe() == nil {
+			return nil
+		}
+		done := &starlingv1.Registered{Id: f.GetSubscribe().GetId()}
+		return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Registered{Registered: done}}}
+	}
+	c := dialFakeWith(t, client.Options{Log: slog.New(slog.DiscardHandler)}, answer)
+	cache, err := c.Cache(t.Context(), "prices", load, o)
+	succeeds(t, err)
+	if _, err := c.Cache(t.Context(), "prices", load, o); err == nil {
+		t.Error("a second cache has the same name")
+	}
+	return cache
+}
+
+func TestAnEntryEndsWithItsTTLOrItsPlaceOrAfterFiveSecondsWithoutALease(t *testing.T) {
+	for _, ttl := range []time.Duration{time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			loads := 0
+			cache := leaselessCache(t, client.CacheOptions{TTL: ttl, MaxSize: 2}, func(context.Context, string) (int, error) {
+				loads++
+				return loads, nil
+			})
+			var got []int
+			get := func(keys ...string) {
+				for _, key := range keys {
+					n, _ := cache.Get(t.Context(), key)
+					got = append(got, n)
+				}
+			}
+			get("a", "b", "a", "c", "a", "b")
+			time.Sleep(min(ttl, 5*time.Second) - 1)
+			get("b")
+			time.Sleep(1)
+			get("b")
+			if want := []int{1, 2, 1, 3, 1, 4, 4, 5}; !slices.Equal(got, want) {
+				t.Errorf("with %v, the loads are %v, want %v", ttl, got, want)
+			}
+		})
+	}
+}
+
+func TestCallersShareALoadThatNoneOfThemCancels(t *testing.T) {
+	for name, end := range map[string]func(context.Context) error{
+		"succeeds": context.Context.Err,
+		"fails":    func(context.Context) error { return errors.New("no database") },
+		"panics":   func(context.Context) error { panic("no database") },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cache := leaselessCache(t, client.CacheOptions{}, func(ctx context.Context, _ string) (any, error) {
+				time.Sleep(time.Second)
+				return nil, end(ctx)
+			})
+			impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			if _, err := cache.Get(impatient, "a"); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: the first caller gets %v", name, err)
+			}
+			_, err := cache.Get(t.Context(), "a")
+			if (err == nil) != (name == "succeeds") || cache.Stats().Loads != 1 {
+				t.Errorf("%s: the second caller gets %v, with %+v", name, err, cache.Stats())
+			}
+			if _, again := cache.Get(t.Context(), "a"); (cache.Stats().Loads == 1) != (again == nil) {
+				t.Errorf("%s: the third caller gets %v, with %+v", name, again, cache.Stats())
+			}
+		})
+	}
+}
+
+func TestALoadThatAnInvalidationOvertakesIsNeitherSharedNorKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		cache := leaselessCache(t, client.CacheOptions{}, func(context.Context, string) (string, error) {
+			if time.Since(began) > 0 {
+				return "new", nil
+			}
+			time.Sleep(2 * time.Second)
+			return "old", nil
+		})
+		go func() { _, _ = cache.Get(t.Context(), "a") }()
+		time.Sleep(time.Second)
+		cache.Invalidate("a")
+		for range 2 {
+			if got, _ := cache.Get(t.Context(), "a"); got != "new" {
+				t.Errorf("after %v, the value is %s", time.Since(began), got)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
+
+func TestAHitAllocatesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache := leaselessCache(t, client.CacheOptions{}, loadTime)
+		if n := testing.AllocsPerRun(100, func() { _, _ = cache.Get(t.Context(), "a") }); n > 0 {
+			t.Errorf("%v allocations", n)
+		}
+	})
+}
