@@ -5,6 +5,7 @@
  */
 
 export { App, type AppOptions, type StartOptions } from './app.js';
+export type { Cache, CacheOptions } from './cache.js';
 export type {
   AbcastOptions,
   CallOptions,
