@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/idle"
+	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/delivery"
@@ -65,20 +67,20 @@ type cacheFacts struct {
 
 func (s *Service) cacheFacts() *cacheFacts {
 	now, table := time.Now(), s.Instances()
-	return &cacheFacts{
-		at: now, incomplete: s.incomplete(s.members().Alive), unheard: table.Unheard(now),
-		needsForce: table.HasAbsent() && !s.Members.HasMajority(),
+	f := &cacheFacts{at: now, incomplete: s.incomplete(s.members().Alive)}
+	// While a node joins, each instance of its roll looks absent, and the remedy would be to forget a healthy one.
+	if f.incomplete == "" || !s.cfg.Life.State().Waits(life.Members) {
+		f.unheard = table.Unheard(now)
+		f.needsForce = table.HasAbsent() && !s.Members.HasMajority()
 	}
+	return f
 }
 
 // review applies the rule, and reports whether the doubt has changed.
 func (c *cache) review(topic string, f *cacheFacts) bool {
 	unheard, before := f.unheard.Serving(topic), c.doubt.Problem
 	c.doubt.Instances = unheard.Names()
-	c.doubt.Problem = unheard.Problem(f.needsForce)
-	if c.doubt.Problem == "" {
-		c.doubt.Problem = f.incomplete
-	}
+	c.doubt.Problem = cmp.Or(unheard.Problem(f.needsForce), f.incomplete)
 	if c.doubt.Problem == "" {
 		c.sureAt = f.at
 	} else if before == "" {

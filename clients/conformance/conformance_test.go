@@ -43,6 +43,9 @@ func TestConformance(t *testing.T) {
 				if isPartial && !slices.Contains(s.also, filepath.Base(folder)) {
 					continue
 				}
+				if len(s.named) > 0 && (*sdk != "all" || s.named[0] != filepath.Base(folder)) {
+					continue // it needs several drivers, and runs once
+				}
 				t.Run(s.title, func(t *testing.T) {
 					if reason, ok := s.except[filepath.Base(folder)]; ok {
 						t.Skip(reason)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -25,6 +26,7 @@ type scenario struct {
 	title  string
 	except map[string]string // drivers that do not run it, with the reason
 	also   []string          // partial drivers that run it
+	named  []string          // the drivers that its apps name
 	steps  []step
 }
 
@@ -83,6 +85,9 @@ func (s *scenario) add(place, line string) error {
 	if len(st.words) < 2 {
 		return fmt.Errorf("unknown line %q", line)
 	}
+	if _, driver, isNamed := strings.Cut(line, " with "); isNamed && st.words[0] == "run" {
+		s.named = append(s.named, driver)
+	}
 	s.steps = append(s.steps, st)
 	return nil
 }
@@ -116,8 +121,12 @@ func (s *scenario) run(t *testing.T, c *cluster, folder string) {
 // do carries out one step.
 func (st *stage) do(s *step) error {
 	switch s.words[0] {
-	case "run": // APP at NODE
-		app, err := startDriver(st.folder, st.cluster.program, st.socket(s.words[3]))
+	case "run": // APP at NODE [with DRIVER]
+		folder := st.folder
+		if len(s.words) > 5 {
+			folder = filepath.Join("drivers", s.words[5])
+		}
+		app, err := startDriver(folder, st.cluster.program, st.socket(s.words[3]))
 		st.apps[s.words[1]] = app
 		return err
 	case "kill":

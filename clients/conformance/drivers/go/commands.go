@@ -45,6 +45,8 @@ func (d *driver) do(ctx context.Context, c *command) (object, error) {
 		return d.membership(ctx, c)
 	case "hold", "put", "add", "delete", "entries", "conflicts", "mirror", "lead":
 		return d.state(ctx, c)
+	case "cache", "commit", "get", "invalidate", "clear":
+		return d.useCache(ctx, c)
 	case "flush":
 		return nil, d.flush(ctx, c)
 	default:

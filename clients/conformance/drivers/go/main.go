@@ -51,6 +51,8 @@ type command struct {
 	Merge       bool
 	Number      int64
 	Times       int
+	Name        string
+	Text        string
 	Required    *bool
 	NoWait      bool `json:"no_wait"`
 	IncludeGone bool `json:"include_gone"`
@@ -75,6 +77,9 @@ type driver struct {
 	client *client.Client
 	served []*command // handlers and subscriptions, which start registers
 	output sync.Mutex
+
+	cache    *client.Cache[string]
+	database sync.Map
 
 	released context.Context // ends with the command release
 	release  context.CancelFunc

@@ -8,7 +8,9 @@ import { App, AppError, StarlingError } from '../../../node/dist/src/index.js';
 
 const served = []; // what start registers
 const open = new Map(); // the AbortController of each open command
+const database = new Map();
 let app;
+let cache;
 let release;
 const released = new Promise(resolve => (release = resolve));
 
@@ -104,6 +106,20 @@ const commands = {
     };
     await app.lead(role, work, { signal });
   },
+  async cache({ name, gate }) {
+    cache = app.cache(name, async key => {
+      const text = database.get(key);
+      show({ saw: 'load', key });
+      if (gate) await released;
+      if (text === undefined) throw new Error('no such key');
+      return text;
+    });
+    await cache.registered;
+  },
+  commit: ({ key, text }) => void database.set(key, text),
+  get: ({ key }) => cache.get(key).then(text => ({ text }), () => ({ failed: true })),
+  invalidate: ({ key }) => cache.invalidate(key),
+  clear: () => cache.clear(),
   cancel: ({ call }) => open.get(call).abort(),
 };
 

@@ -44,6 +44,7 @@ class Driver:
     def __init__(self) -> None:
         self.real: Any = None
         self.served: list[Any] = []  # what start registers
+        self.database: dict[str, str] = {}
         self.open: dict[int, asyncio.Task[None]] = {}
 
     async def run(self) -> None:
@@ -215,6 +216,32 @@ class Driver:
                     if gate:
                         await asyncio.to_thread(GATE.wait)
         await asyncio.to_thread(lead, self.real, role, gate)
+
+    async def cache(self, name: str, gate: bool = False) -> None:
+        def load(key: str) -> str:
+            stored = self.database.copy()
+            show(saw="load", key=key)
+            if gate:
+                GATE.wait()
+            return stored[key]
+
+        self.cached = self.real.cache(name, partial(asyncio.to_thread, load) if ASYNCIO else load)
+        await self.app.registered()
+
+    async def commit(self, key: str, text: str) -> None:
+        self.database[key] = text
+
+    async def get(self, key: str) -> Any:
+        try:
+            return {"text": await self.run_it(self.cached.get, key)}
+        except KeyError:
+            return {"failed": True}
+
+    async def invalidate(self, key: str) -> None:
+        await self.run_it(self.cached.invalidate, key)
+
+    async def clear(self) -> None:
+        await self.run_it(self.cached.clear)
 
     async def cancel(self, call: int) -> None:
         self.open[call].cancel()
