@@ -26,17 +26,29 @@ func IsJSON(contentType string) bool {
 
 var payloadName = (&starlingv1.Payload{}).ProtoReflect().Descriptor().FullName()
 
-// holds has the results of mayHold, by the name of the message type.
-var holds sync.Map
+// holders has the results of holdersOf, by the descriptor of the message type.
+var holders sync.Map
+
+// holdersOf returns the fields of a message type that can contain a payload.
+func holdersOf(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {
+	known, _ := holders.Load(d)
+	if fields, isKnown := known.([]protoreflect.FieldDescriptor); isKnown {
+		return fields
+	}
+	var fields []protoreflect.FieldDescriptor
+	for i := range d.Fields().Len() {
+		f := d.Fields().Get(i)
+		if f.Message() != nil && !f.IsMap() && search(f.Message(), map[protoreflect.FullName]bool{}) {
+			fields = append(fields, f)
+		}
+	}
+	holders.Store(d, fields)
+	return fields
+}
 
 // mayHold reports whether messages of a type can contain a payload.
 func mayHold(d protoreflect.MessageDescriptor) bool {
-	if known, ok := holds.Load(d.FullName()); ok {
-		return known == true
-	}
-	found := search(d, map[protoreflect.FullName]bool{})
-	holds.Store(d.FullName(), found)
-	return found
+	return d.FullName() == payloadName || len(holdersOf(d)) > 0
 }
 
 func search(d protoreflect.MessageDescriptor, seen map[protoreflect.FullName]bool) bool {
@@ -61,23 +73,19 @@ func each(m protoreflect.Message, visit func(*starlingv1.Payload)) {
 		visit(p)
 		return
 	}
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+	for _, f := range holdersOf(m.Descriptor()) {
 		switch {
-		case f.Message() == nil || f.IsMap() || !mayHold(f.Message()):
+		case !m.Has(f):
 		case f.IsList():
-			for i := range v.List().Len() {
-				each(v.List().Get(i).Message(), visit)
+			list := m.Get(f).List()
+			for i := range list.Len() {
+				each(list.Get(i).Message(), visit)
 			}
 		default:
-			each(v.Message(), visit)
+			each(m.Get(f).Message(), visit)
 		}
-		return true
-	})
+	}
 }
 
 // payloads calls visit for every payload in the message.
-func payloads(m proto.Message, visit func(*starlingv1.Payload)) {
-	if r := m.ProtoReflect(); mayHold(r.Descriptor()) {
-		each(r, visit)
-	}
-}
+func payloads(m proto.Message, visit func(*starlingv1.Payload)) { each(m.ProtoReflect(), visit) }

@@ -100,7 +100,10 @@ func formOf(p *starlingv1.Payload, withSuffix bool) form {
 	if _, ok := p.GetBody().(*starlingv1.Payload_Data); !ok || p.GetContentType() == "" || !utf8.Valid(p.GetData()) {
 		return asData
 	}
-	kind, _, _ := mime.ParseMediaType(p.GetContentType())
+	kind := p.GetContentType()
+	if kind != JSONContentType {
+		kind, _, _ = mime.ParseMediaType(kind)
+	}
 	switch {
 	case strings.HasPrefix(kind, "text/"):
 		return asText
