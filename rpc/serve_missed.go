@@ -76,7 +76,7 @@ func (q *taskQueue) countMissed(method string, count uint64) {
 }
 
 // takeMissedLocked returns the number that the application's next request for a method reports. The first application
-// that gets a request passes on what all have missed, because they need not have been connected at the time of the loss.
+// that gets a request passes on what all have missed, because they may have connected after the loss.
 func (a *App) takeMissedLocked(method string) uint32 {
 	s := a.svc
 	count := uint64(a.requests.missed[method])

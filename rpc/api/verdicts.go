@@ -14,7 +14,11 @@ func ExplainedVerdicts() []VerdictExplanation {
 		{"replied", "The handler returned a reply.", "yes", "Nothing, the call succeeded."},
 		{"delivered", "The message of an abcast reached the node, or its handler if the caller asked for that confirmation.", "yes if the handler confirmed it, otherwise maybe", "Nothing, the abcast succeeded."},
 		{"app_error", "The handler returned an error. The reason has its text.", "yes", "See the application's error. The call itself worked."},
-		{"result_lost", "The handler replied, but the reply was too large or was discarded before the caller received it.", "yes, or maybe if it stands for several workers and not all have run", "Retry only if the handler can safely run twice. Return smaller replies, or raise api.reply_bytes."},
+		{
+			"result_lost", "The handler replied, but the reply was too large or was discarded before the caller received it.",
+			"yes, or maybe if it stands for several workers and not all have run",
+			"Retry only if the handler can safely run twice. Return smaller replies, or raise api.reply_bytes.",
+		},
 		{"no_handler", "No application on the node serves the method, or the port of its route is closed.", "no", "Check the method's name, and check with `starling members` that the application is connected. Use --serving to call only nodes that serve the method."},
 		{"overloaded", "The sidecar or the application on the node reached a limit. The reason names the limit.", "no", "Retry later, and call less often."},
 		{

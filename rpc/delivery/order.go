@@ -289,7 +289,8 @@ func (m *Machine) release(place *slot) Output {
 	return Execute{place.body}
 }
 
-// giveUpAt returns when the wait for the first slot ends. A missing body may have been in a queue behind the previous one.
+// giveUpAt returns when the wait for the first slot ends. A missing body may have been in a queue behind the
+// previous one.
 func (s *sequence) giveUpAt() time.Time {
 	if !s.heldUntil.IsZero() {
 		return s.heldUntil

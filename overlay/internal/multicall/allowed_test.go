@@ -13,7 +13,8 @@ import (
 var allowed = map[protocol.Verdict][]protocol.Executed{
 	protocol.Replied: {protocol.ExecutedYes, protocol.ExecutedMaybe}, protocol.AppError: {protocol.ExecutedYes},
 	protocol.ResultLost: {protocol.ExecutedYes, protocol.ExecutedMaybe},
-	protocol.NoHandler:  {protocol.ExecutedNo}, protocol.Overloaded: {protocol.ExecutedNo}, protocol.Rejected: {protocol.ExecutedNo},
+	protocol.NoHandler:  {protocol.ExecutedNo}, protocol.Overloaded: {protocol.ExecutedNo},
+	protocol.Rejected:    {protocol.ExecutedNo},
 	protocol.HandlerGone: {protocol.ExecutedMaybe}, protocol.TimedOut: {protocol.ExecutedNo, protocol.ExecutedMaybe}, protocol.Lost: {protocol.ExecutedMaybe},
 	protocol.Down: {protocol.ExecutedNo, protocol.ExecutedMaybe}, protocol.Left: {protocol.ExecutedNo, protocol.ExecutedMaybe},
 	protocol.Unreachable: {protocol.ExecutedNo, protocol.ExecutedMaybe}, protocol.NotAttempted: {protocol.ExecutedNo},
