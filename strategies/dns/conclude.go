@@ -75,7 +75,7 @@ func (d *DNS) conclude(founds []found, errs []error) discovery.Round {
 			Declared: d.cfg.Sampling == always,
 		}
 		// An address that many random samples lack is gone. But a server can truncate each response in the same way,
-		// and the records that stand in for a failed query are not drawn anew.
+		// and the records that stand in for a failed query are not a new sample.
 		if isRandom := isUncut && c.isProven && round.Err == nil; isRandom {
 			part.Drawn = d.draws.count(time.Now(), c.samples)
 		}

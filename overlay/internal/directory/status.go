@@ -54,7 +54,7 @@ func (d *Directory) whyDown(r *record) string {
 func (d *Directory) setStatus(now time.Time, r *record, status protocol.Status) {
 	wasLiving := r.isLiving()
 	// A hostile node can invent members (newcomer.go). A member is real if it becomes alive again, or if it has stayed
-	// alive for so long that others have probed it.
+	// alive long enough for others to probe it.
 	hasLasted := r.status == protocol.StatusAlive && !r.waits && now.Sub(r.introduced) >= doubtFor
 	if status == protocol.StatusAlive || hasLasted {
 		r.introduced = time.Time{}

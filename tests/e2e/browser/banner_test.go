@@ -39,7 +39,7 @@ func TestTheBannerClaimsNothingBeforeTheMembersHaveReplied(t *testing.T) {
 	b.shows("#headline", "The cluster is healthy")
 }
 
-// watchClaims collects passed checks that are untrue: a ping of no member, or replies of all beside a silent member.
+// watchClaims collects passed checks that are untrue: a ping of no member, or replies of all despite a silent member.
 const watchClaims = `(window.claims = new Set(), new MutationObserver(() => {
   const isSuspect = document.querySelector('#members-count').textContent.includes('suspect');
   [...document.querySelectorAll('#checks li')].map((e) => e.textContent)
