@@ -15,8 +15,10 @@ import (
 )
 
 // firefoxSettings keep the browser from contacting the internet. The tests use only addresses.
+// As on a phone, and in the tests with Chromium, a scroll bar takes no room.
 const firefoxSettings = `user_pref("network.dns.disabled", true);
 user_pref("network.proxy.type", 0);
+user_pref("ui.useOverlayScrollbars", 1);
 `
 
 // driverOrigin is the Origin header of the driver's connection, which the WebSocket library always sends.

@@ -9,7 +9,14 @@ import (
 
 // unreadable returns what is wrong with the layout of twelve members.
 const unreadable = `(() => {
-  const box = (e) => e.getBoundingClientRect();
+  const box = (e) => {
+    if (!(e instanceof SVGTextElement)) {
+      return e.getBoundingClientRect();
+    }
+    const { x, y, width, height } = e.getBBox(); // Firefox's other box adds a wide margin for the invisible outline
+    const m = e.getScreenCTM();
+    return new DOMRect(x * m.a + m.e, y * m.d + m.f, width * m.a, height * m.d);
+  };
   const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
   const graph = box(document.querySelector('#graph'));
   const labels = [...document.querySelectorAll('#graph text')];
