@@ -28,6 +28,7 @@ const imageUser = 65532
 // A composeService has the keys of a service in compose.yaml that the tests use.
 type composeService struct {
 	Image, Command, User string
+	Hostname, Restart    string
 	Environment, Volumes []string
 
 	GroupAdd    []string `yaml:"group_add"`
@@ -87,6 +88,9 @@ func TestTheContainersOfTheComposeRecipeShareASocketAndANetwork(t *testing.T) {
 	}
 	if !slices.Contains(r.app.DependsOn, "starling1") {
 		t.Error("the application must stop before its sidecar")
+	}
+	if r.net.Hostname == "" || r.net.Restart == "" || r.sidecar.Restart == "" || r.app.Restart == "" {
+		t.Error("the containers must return after a reboot, and the node must keep its name")
 	}
 	isQueried := func(alias string) bool { return strings.Contains(r.config, "names: ["+alias+".]") }
 	if aliases := r.net.Networks["default"].Aliases; !slices.ContainsFunc(aliases, isQueried) {
