@@ -4,5 +4,5 @@ COPY --from=library . /library
 RUN pip install --no-cache-dir /library fastapi gunicorn uvicorn-worker
 RUN useradd --create-home shop && install -d -o shop /run/starling /data
 USER shop
-WORKDIR /home/shop
+WORKDIR /app
 COPY shop.py start.sh starling.yaml ./

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"gopkg.in/yaml.v3"
 
@@ -130,7 +129,7 @@ func onCompose(w *world, edit func(string) string) *platform {
 		b.remove(i)
 		i.app.stop()
 		names.listed.Delete(i.ip)
-		time.Sleep(time.Second / 2) // Docker creates the next container
+		b.pass(perSecond / 2) // meanwhile, Docker creates the next container
 		start(i)
 		test := services[i.name].Healthcheck.Test.([]any) // CMD, the program, an option and its argument
 		eventually(t, func() error {
@@ -190,13 +189,13 @@ func onKubernetes(w *world, edit func(string) string) *platform {
 			awaitPort(pod)
 			eventually(t, func() error { return probes.request("GET /readyz", nil) })
 			api.set(pod, podIsReady)
-			time.Sleep(proxyLag)
 		}
 	}
 	p := &platform{reload: quote(t, "charts/starling/README.md", `\nkubectl (starling multicall config.reload .*)`)}
 	p.replace = func(old *instance, b *balancer) *instance {
 		pod, awaitReady := create()
 		awaitReady()
+		b.pass(perSecond / 2) // kube-proxy hears of the pod when the sidecars do, and must then change its rules
 		b.add(pod)
 		b.remove(old)
 		api.set(old, podTerminates)
@@ -216,10 +215,6 @@ func onKubernetes(w *world, edit func(string) string) *platform {
 	}
 	return p
 }
-
-// proxyLag is the time after which a ready pod gets users. kube-proxy learns of it by a watch, as the sidecars do, and
-// must then change its rules.
-const proxyLag = 500 * time.Millisecond
 
 func unchanged(program string) string { return program }
 

@@ -22,6 +22,8 @@ const (
 	probeEvery  = 50 * time.Millisecond // for each instance
 	totalEvery  = 100 * time.Millisecond
 	reloadEvery = 200 * time.Millisecond
+
+	perSecond = int(instances*time.Second/probeEvery + time.Second/totalEvery + time.Second/reloadEvery)
 )
 
 // instrumentation gives each worker its own power of two as its number of users. So a total shows who is in it.
@@ -78,6 +80,9 @@ func instrumented(start time.Duration) func(string) string {
 
 // A balancer knows the instances that get new requests.
 type balancer struct {
+	// sent gets a value for each request while pass waits. It is nil in a test without continuous requests.
+	sent chan struct{}
+
 	mu       sync.Mutex // guards the rest
 	backends []*backend
 }
@@ -115,6 +120,14 @@ func (b *balancer) remove(i *instance) {
 	gone.removed = time.Now()
 }
 
+// pass returns when the users have sent a number of requests. That is the clock of a deployment, so that each of its
+// phases has calls on a machine of any speed.
+func (b *balancer) pass(requests int) {
+	for n := 0; b.sent != nil && n < requests; n++ {
+		<-b.sent
+	}
+}
+
 // send passes a request to a random backend.
 func (b *balancer) send(request func(*backend)) {
 	b.mu.Lock()
@@ -122,6 +135,10 @@ func (b *balancer) send(request func(*backend)) {
 	e.requests.Add(1)
 	b.mu.Unlock()
 	defer e.requests.Done()
+	select {
+	case b.sent <- struct{}{}:
+	default:
+	}
 	request(e)
 }
 
@@ -271,9 +288,6 @@ func TestARollingDeploymentFailsNoCall(t *testing.T) {
 	}
 }
 
-// pause is the time between two instances of a deployment.
-const pause = 2 * time.Second
-
 // deploy replaces each instance several times, and judges the calls in that time.
 func deploy(t *testing.T, start recipe, startTime time.Duration, rounds int) {
 	t.Helper()
@@ -287,15 +301,16 @@ func deploy(t *testing.T, start recipe, startTime time.Duration, rounds int) {
 		return nil
 	})
 	b, j := newBalancer(p.instances), &journal{}
+	b.sent = make(chan struct{})
 
 	j.record(w, p, b, func() {
 		for range rounds {
 			for n, old := range p.instances {
-				time.Sleep(pause)
+				b.pass(2 * perSecond)
 				p.instances[n] = p.replace(old, b)
 			}
 		}
-		time.Sleep(pause)
+		b.pass(2 * perSecond)
 	})
 
 	j.judge(t)

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -132,9 +133,7 @@ func (i *instance) configure(recipe string, source settings) {
 	var config settings
 	must(i.t, yaml.Unmarshal([]byte(i.localize(recipe)), &config))
 	config["name"], config["listen"], config["api"] = i.name, i.address(), settings{"socket": i.file("api.sock")}
-	for key, value := range source {
-		config["discovery"].(settings)["sources"].([]any)[0].(settings)[key] = value
-	}
+	maps.Copy(config["discovery"].(settings)["sources"].([]any)[0].(settings), source)
 	text, err := yaml.Marshal(config)
 	must(i.t, err)
 	must(i.t, os.WriteFile(i.file("starling.yaml"), text, 0o600))
