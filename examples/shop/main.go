@@ -53,9 +53,9 @@ func run(stopping context.Context, log *slog.Logger) (err error) {
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 
-	failed := make(chan error, 2) // for the subscription and the HTTP server
-	prices := &cache{dir: cmp.Or(os.Getenv("PRICES"), "prices"), client: c, entries: map[string]*entry{}}
-	if err := subscribe(ctx, c, prices, failed); err != nil {
+	prices := &priceList{dir: cmp.Or(os.Getenv("PRICES"), "prices")}
+	prices.cache, err = newCache(ctx, c, prices.dir)
+	if err != nil {
 		return err
 	}
 	online := &users{client: c, log: log}
@@ -81,6 +81,7 @@ func run(stopping context.Context, log *slog.Logger) (err error) {
 	}
 	server := &http.Server{Handler: routes(prices, online, config), ReadHeaderTimeout: time.Minute}
 	defer func() { err = errors.Join(err, server.Close()) }()
+	failed := make(chan error, 1)
 	background.Go(func() { failed <- server.Serve(listener) })
 	log.Info("the shop serves", "address", listener.Addr())
 	select {
@@ -95,7 +96,7 @@ func run(stopping context.Context, log *slog.Logger) (err error) {
 	return errors.Join(server.Shutdown(closing), c.Flush(closing), c.Drain(closing))
 }
 
-func routes(prices *cache, online *users, config *configFile) http.Handler {
+func routes(prices *priceList, online *users, config *configFile) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /prices/{item}", prices.serveGet)
 	mux.HandleFunc("PUT /prices/{item}", prices.servePut)
