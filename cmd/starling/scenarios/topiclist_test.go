@@ -94,6 +94,8 @@ func TestTopicsReportsAnAbsentInstanceForAsLongAsItCounts(t *testing.T) {
 						t.Errorf("%v later: exit code %d, want an incomplete list: %s", pause, code, said)
 					}
 					wantWords(t, "topics", said, "topics are missing from node-3")
+					said, _ = w.run(w.Node(3), "topics")
+					wantWords(t, "on the smaller side", said, "topics are missing from node-1", "node-2")
 				}
 				wantWords(t, "the local topics", w.must(w.Node(1), "topics --local"), "no topic has a subscriber")
 				w.Node(3).Kill()
