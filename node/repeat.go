@@ -89,7 +89,7 @@ func (r *recoverer) send(
 		nodes = append(nodes, order.Member.Entry.Name)
 	}
 	results := make(chan repeated, len(nodes))
-	caller := rpc.Caller{Origin: recoveryOrigin, OnResult: func(name string, verdicts []*starlingv1.NodeVerdict) {
+	caller := rpc.Caller{Origin: recoveryOrigin, AsksOnce: true, OnResult: func(name string, verdicts []*starlingv1.NodeVerdict) {
 		select {
 		case results <- repeated{name, deliveryOf(request, verdicts)}:
 		default: // there is room for each target, but the event loop must never wait

@@ -29,6 +29,13 @@ func (r *recoverer) Repeats(method string) bool {
 	return self != nil && recovery.Repeats(self.Entry, method)
 }
 
+// IsPending implements rpc.Reporter.
+func (r *recoverer) IsPending(method string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.AwaitsOwn(method)
+}
+
 // Recoveries implements rpc.Reporter.
 func (r *recoverer) Recoveries(roster *protocol.Roster) map[string]string {
 	r.mu.Lock()

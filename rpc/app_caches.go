@@ -62,12 +62,13 @@ type cacheFacts struct {
 	at         time.Time
 	incomplete string
 	unheard    instances.Unheard
+	list       *instances.List
 	needsForce bool
 }
 
 func (s *Service) cacheFacts() *cacheFacts {
 	now, table := time.Now(), s.Instances()
-	f := &cacheFacts{at: now, incomplete: s.incomplete(s.members().Alive)}
+	f := &cacheFacts{at: now, list: table.List, incomplete: s.incomplete(s.members().Alive)}
 	// While a node joins, each instance of its roll looks absent, and the remedy would be to forget a healthy one.
 	if f.incomplete == "" || !s.cfg.Life.State().Waits(life.Members) {
 		f.unheard = table.Unheard(now)
@@ -80,7 +81,7 @@ func (s *Service) cacheFacts() *cacheFacts {
 func (c *cache) review(topic string, f *cacheFacts) bool {
 	unheard, before := f.unheard.Serving(topic), c.doubt.Problem
 	c.doubt.Instances = unheard.Names()
-	c.doubt.Problem = cmp.Or(unheard.Problem(f.needsForce), f.incomplete)
+	c.doubt.Problem = cmp.Or(unheard.Problem(f.list, f.needsForce), f.incomplete)
 	if c.doubt.Problem == "" {
 		c.sureAt = f.at
 	} else if before == "" {

@@ -40,7 +40,8 @@ func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 	for _, name := range leftOut.Instances[:shown] {
 		v := protocol.CallVerdict{
 			Ref: c.ref, Name: name, Verdict: protocol.Down, Executed: protocol.ExecutedNo, Stage: protocol.StageNotSent,
-			Reason: instances.LeftOut{Instances: []string{name}}.Problem(c.needsForce), Elapsed: now.Sub(c.plan.Started),
+			Reason:  instances.LeftOut{Instances: []string{name}}.Problem(table.List, c.needsForce),
+			Elapsed: now.Sub(c.plan.Started),
 		}
 		if i := table.Named(name); i != nil && i.Member != nil {
 			v.Verdict, _ = i.Absence(now)
@@ -55,12 +56,14 @@ func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 func (c *call) noteLeftOut(leftOut instances.LeftOut) {
 	c.summary.LeftOut = leftOut.Names()
 	c.summary.LeftOutCount = uint32(leftOut.Count())
-	problem := leftOut.Problem(c.needsForce)
-	if other := c.snapshot.GetIncomplete(); other != "" && problem != "" {
-		c.snapshot.Incomplete = other + "; " + problem
-	} else if problem != "" {
-		c.snapshot.Incomplete = problem
+	if len(leftOut.Instances) == 0 {
+		return
 	}
+	problem := leftOut.Problem(c.plan.Table.List, c.needsForce)
+	if other := c.snapshot.GetIncomplete(); other != "" {
+		problem = other + "; " + problem
+	}
+	c.snapshot.Incomplete = problem
 }
 
 // LeftOut returns the instances that a call without options would leave out, and what a user can do about them.
@@ -70,5 +73,5 @@ func (s *Service) LeftOut() (names []string, problem string) {
 		return nil, ""
 	}
 	leftOut.Addressless = nil
-	return leftOut.Names(), leftOut.Problem(!s.Members.HasMajority())
+	return leftOut.Names(), leftOut.Problem(s.cfg.instanceList(), !s.Members.HasMajority())
 }

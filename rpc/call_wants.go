@@ -63,6 +63,15 @@ func (o *order) setWants() {
 	o.set(wantsKey, letters)
 }
 
+// dropWant takes back a mark.
+func (o *order) dropWant(letter string) {
+	for n, pair := range o.call.Request.Meta {
+		if pair.Key == wantsKey {
+			o.call.Request.Meta[n].Value = strings.Replace(pair.Value, letter, "", 1)
+		}
+	}
+}
+
 // applicationsOf returns the Selector.applications of a multicall that was translated.
 func applicationsOf(r *protocol.Request) string {
 	if wants(r, wantsEach) {

@@ -139,11 +139,12 @@ func (m *Machine) expect(now time.Time, present *instances.Table, name string, c
 		return
 	}
 	wait := m.waveFor(present.Roster, name)
+	a := arrival{Mark: missed, missedAt: latest(called.At, called.sentAt), dueAt: now.Add(wait)}
 	if wait == 0 || m.isStopping {
-		m.add(now, missed)
+		m.addEarlier(now, missed, cmp.Or(a.missedAt, now))
 		return
 	}
-	m.await(arrival{Mark: missed, missedAt: latest(called.At, called.sentAt), dueAt: now.Add(wait)})
+	m.await(a)
 }
 
 // await lets a mark wait for its wave.
@@ -188,7 +189,7 @@ func (m *Machine) markArrivals(now time.Time) {
 			k.coversOwn = true
 			delete(m.arrivals, key)
 		case m.isStopping || !now.Before(a.dueAt):
-			m.add(now, a.Mark)
+			m.addEarlier(now, a.Mark, cmp.Or(a.missedAt, now))
 			delete(m.arrivals, key)
 		}
 	}

@@ -28,6 +28,7 @@ type mark struct {
 	status      Status
 	statusAt    time.Time // when the status began
 	startingAt  time.Time // when the instance was last seen starting
+	lastMiss    time.Time // no missed call has begun later; zero: unknown
 	recoveredAt time.Time // when this node learned of the end of the last recovery
 
 	runsHere  bool // its instance is reachable, and this node is its executor
@@ -70,6 +71,7 @@ type (
 		Key
 		Member          *protocol.Member
 		AllApplications bool
+		MissedAt        time.Time // no missed call has begun later
 	}
 	// Repeat asks for one call with a kept request on a member. Machine.Repeated must follow.
 	Repeat struct {
@@ -141,7 +143,10 @@ const behindMax = DeliverWithin
 func (m *Machine) SetBehind(isBehind bool) { m.isBehind = isBehind }
 
 // add adds missed calls to the mark of their instance.
-func (m *Machine) add(now time.Time, missed Mark) {
+func (m *Machine) add(now time.Time, missed Mark) { m.addEarlier(now, missed, now) }
+
+// addEarlier is like add, for calls of which the last one began at some time.
+func (m *Machine) addEarlier(now time.Time, missed Mark, missedAt time.Time) {
 	k := m.marks[missed.inState()]
 	if k == nil && len(m.marks) >= MarksMax {
 		m.overflow++
@@ -153,6 +158,7 @@ func (m *Machine) add(now time.Time, missed Mark) {
 	}
 	k.Mark = k.plus(missed)
 	k.isDirty = true
+	k.lastMiss = latest(k.lastMiss, missedAt)
 	k.noteMiss(now)
 	m.notePace(k)
 }

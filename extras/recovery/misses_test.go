@@ -108,8 +108,10 @@ func TestAMarkDescribesItsMiss(t *testing.T) {
 		"a node marks itself for a lost message, once it is a member": func(s *solo) {
 			s.m.Missed(s.now, "purge", true, &instances.Table{})
 			s.m.Missed(s.now, "purge", true, s.table())
+			missedAt := s.now
+			s.want("own mark", s.m.AwaitsOwn("flush"), true)
 			s.untilRecovery()
-			s.want("recoveries", s.recoveries, []Recover{{Key{"a", "flush"}, s.member("a"), true}})
+			s.want("recoveries", s.recoveries, []Recover{{Key{"a", "flush"}, s.member("a"), true, missedAt}})
 		},
 		"debts share a request": func(s *solo) {
 			s.owe("b")

@@ -46,6 +46,14 @@ type storedValue struct {
 	mark   Mark
 }
 
+// writtenMark is the JSON of such a version.
+type writtenMark struct {
+	Mark
+
+	// QuietFor is the least time from the last miss to the write, in milliseconds. Unlike a date, it needs no common clock.
+	QuietFor int64 `json:"quiet_for,omitempty"`
+}
+
 // Changed takes the present content of an entry in protocol.OwnBucket.
 func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 	if strings.HasPrefix(e.Key, holdPrefix) {
@@ -83,28 +91,33 @@ func (m *Machine) Changed(now time.Time, e *protocol.SharedEntry) {
 }
 
 // read merges the values of an entry, and separately the new ones of other nodes. It parses each value only once.
-func (r *replica) read(now time.Time, e *protocol.SharedEntry, self peer.ID) (all, news Mark) {
-	known := r.values
-	r.values = nil
+func (k *mark) read(now time.Time, e *protocol.SharedEntry, self peer.ID) (all, news Mark) {
+	known := k.values
+	k.values = nil
 	for _, version := range e.Versions {
 		value := storedValue{writer: version.Writer, stamp: version.Stamp}
+		var written writtenMark
 		isSame := func(old storedValue) bool { return old.writer == value.writer && old.stamp == value.stamp }
 		switch n := slices.IndexFunc(known, isSame); {
 		case n >= 0 && !version.Deleted:
 			value = known[n]
-		case json.Unmarshal([]byte(version.Value), &value.mark) != nil || value.mark.inState() != e.Key:
+		case json.Unmarshal([]byte(version.Value), &written) != nil || written.inState() != e.Key:
 			continue
 		default:
+			value.mark = written.Mark
 			if value.mark.isOpen() {
 				// A writer whose clock is ahead must not make its value seem newer than the next misses.
-				r.openedAt = latest(r.openedAt, slices.MinFunc([]time.Time{version.Written(), now}, time.Time.Compare))
+				k.openedAt = latest(k.openedAt, slices.MinFunc([]time.Time{version.Written(), now}, time.Time.Compare))
 			}
 			if version.Writer != self {
 				news = value.mark.merge(news)
 			}
+			if version.Writer != self && value.mark.isOpen() {
+				k.lastMiss = latest(k.lastMiss, now.Add(-time.Duration(max(written.QuietFor, 0))*time.Millisecond))
+			}
 		}
 		all = value.mark.merge(all)
-		r.values = append(r.values, value)
+		k.values = append(k.values, value)
 	}
 	return all, news
 }
@@ -153,7 +166,11 @@ func (m *Machine) write(v *view, k *mark) (_ Write, isDue bool) {
 		return Write{}, false
 	}
 	k.Adopted = m.stillOpen(k.Adopted)
-	value, _ := json.Marshal(k.Mark) //nolint:errchkjson // its times are those of clocks, or were read from JSON
+	written := writtenMark{Mark: k.Mark}
+	if k.isOpen() && !k.lastMiss.IsZero() {
+		written.QuietFor = v.now.Sub(k.lastMiss).Milliseconds()
+	}
+	value, _ := json.Marshal(written) //nolint:errchkjson // its times are those of clocks, or were read from JSON
 	in := protocol.WriteShared{
 		Op: protocol.SharedMerge, Key: k.inState(), Value: string(value), Seen: []protocol.SharedReplaced{},
 		Keep: keepClosedFor,

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -103,9 +104,17 @@ func (m *Machine) begin(v *view, marks []*mark) (out []Output) {
 		k.began = v.now
 		k.hasGrown = false
 		k.reported = k.Mark // so the log of the instance has the reason for the call
-		out = append(out, Recover{Key: k.Key, Member: k.instance.Member, AllApplications: k.IsForAll})
+		out = append(out, Recover{
+			Key: k.Key, Member: k.instance.Member, AllApplications: k.IsForAll, MissedAt: cmp.Or(k.lastMiss, v.now),
+		})
 	}
 	return out
+}
+
+// AwaitsOwn reports whether this node's instance has an open mark for a recovery.
+func (m *Machine) AwaitsOwn(recovery string) bool {
+	k := m.marks[Key{Instance: m.self.Name, Recovery: recovery}.inState()]
+	return k != nil && k.isOpen()
 }
 
 // restFor returns what is left of RepeatAfter.

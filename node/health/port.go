@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/rpc/hold"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // doubtPatience is how long an application may need from its registration until it opens its port, before the log and
@@ -36,7 +37,7 @@ func portFindings(now time.Time, port int, h hold.Health, lookErr error) []Findi
 			Name: CheckApps, What: "the application runs",
 			Saw: fmt.Sprintf("application.port %d is closed, and no method was served for %s",
 				port, span(now.Sub(h.AbsentSince))),
-			Fix: "start the application, or correct application.port; if it should stay stopped, run `starling drain`",
+			Fix: "start the application, or correct application.port; " + instances.RemedyDrain,
 		}}
 	}
 }

@@ -57,13 +57,17 @@ func (h Holders) SuccessorOf(m *Member) *Member {
 			continue
 		}
 		// Members that have run at the same time share an address, and can all be behind a partition.
-		started := time.UnixMilli(int64(holder.Entry.Started))
-		isLater := holder.Entry.Started > m.Entry.Started && started.After(m.Since.Add(-restart.DownWithin))
-		if holder != m && (holder.TakesPart() || isLater) {
+		if holder != m && (holder.TakesPart() || HasStartedAfter(holder, m)) {
 			return holder
 		}
 	}
 	return nil
+}
+
+// HasStartedAfter reports whether a member can have started after the end of another one, which is noticed late.
+func HasStartedAfter(m, ended *Member) bool {
+	started := time.UnixMilli(int64(m.Entry.Started))
+	return m.Entry.Started > ended.Entry.Started && started.After(ended.Since.Add(-restart.DownWithin))
 }
 
 // Ended returns the members that are down or have left, in the order of their IDs. It omits a process whose name or

@@ -191,6 +191,7 @@ func (c *codec) condition(field uint8, m *protocol.Condition) {
 	c.flag(8, &m.WasListed)
 	c.flag(9, &m.SeesSamples)
 	number(c, 10, &m.UndrainedAfter)
+	c.flag(11, &m.IsParent)
 	c.end(s)
 }
 

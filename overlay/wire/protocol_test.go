@@ -62,7 +62,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 		"Gossip.Direct": true, "Ping.YourClock": true,
 		"Request.Count": true, "CastBody.Count": true, "Range.Size": true, "Graft.Origin": true, "Prune.Origin": true, "Entry.Provisional": true, "Entry.Recalls": true,
 		"Entry.Condition": true, "Result.Condition": true, "Result.Known": true, "Result.Waited": true,
-		"Result.WaitedForWorkers": true, "Result.PID": true, "Result.Unasked": true,
+		"Result.WaitedForWorkers": true, "Result.PID": true, "Result.Unasked": true, "Result.AwayFor": true,
 		"StateDigest.Origin": true, "StatePull.Origin": true, "StateReplicas.Origin": true,
 		"Origin.Began": true, "Origin.Newest": true,
 		"Entry.Addresses": true, "Call.ExcludedNames": true,

@@ -269,5 +269,8 @@ func goldens() []struct {
 	ofWorker.Result.PID = 4711
 	ofWorker.Result.Unasked = 2
 	add("answer", Append(nil, protocol.Answer{ID: callID, Node: ofWorker.Node, Result: &ofWorker}))
+	away := result
+	away.Result.AwayFor, away.Result.Condition = time.Second, &protocol.Condition{Version: 1, IsParent: true}
+	add("answer", Append(nil, protocol.Answer{ID: callID, Node: away.Node, Result: &away}))
 	return all
 }

@@ -97,7 +97,7 @@ func (d *driver) do(verb string, words []string) {
 		d.isStopping = true
 		d.follow(d.m.Step(d.now))
 	case "call":
-		d.call(d.duration(words[0]), Request{IsForAll: len(words) > 1})
+		d.call(d.duration(words[0]), Request{IsForAll: len(words) > 1, AwaitsClosedPort: true})
 	case "plain":
 		d.call(d.duration(words[0]), Request{IsForWorkers: true, IgnoresPort: true, AwaitsStart: true})
 	case "fail":

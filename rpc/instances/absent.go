@@ -40,6 +40,10 @@ func (t *Table) MayServe(now time.Time, name string) bool {
 }
 
 func (i *Instance) mayServe(now time.Time) bool {
+	// A one-off job under `starling run` is killed. Its command ends with it, and has never served.
+	if i.condition().IsParent && !i.Member.TakesPart() && i.hasNeverServed(true) && len(i.earlier) == 0 {
+		return false
+	}
 	if i.notice(now, "") != leaving {
 		return i.State(now) != Terminating
 	}

@@ -61,6 +61,10 @@ func (t *Table) TakenOver(selected *Instance) *Instance {
 func (t *Table) fold() {
 	var joined []*Instance
 	for _, m := range t.members {
+		// Nodes behind NAT can share an address. So only one that started about when this one ended takes its place.
+		if i, next := t.byName[m.Entry.Name], t.successorOf(m); next != nil && i.Member == m && i.Record == nil {
+			i.isReplaced = i.isReplaced || protocol.HasStartedAfter(next, m)
+		}
 		if i := t.byName[m.Entry.Name]; m.Entry.Started > i.Member.Entry.Started && !protocol.ConditionOf(m).HasEnded() {
 			i.later = append(i.later, m)
 			t.successors = append(t.successors, i)

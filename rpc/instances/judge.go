@@ -13,8 +13,10 @@ type Failure struct {
 	Verdict, Code string
 	Node          peer.ID            // the sidecar that the result is about; zero: none
 	Condition     protocol.Condition // in the result
+	AwayFor       time.Duration      // likewise
 	Method        string
 	IsForTopic    bool
+	IsRecovered   bool // see Table.RecoversAtStart
 	// Before and After describe the instance at the start of the call and at the time of its result.
 	Before, After *Instance
 }
@@ -25,14 +27,18 @@ type Ruling struct {
 	IsExcused bool
 	// LeftOut is the name of an instance that may serve users although the failure of its sidecar is excused, or empty.
 	LeftOut string
+	Remedy  string // for people, if the failure counts and one is known
 }
 
 // Judge is the only function that excuses a failure. t is the present table, and began that of the call's start.
 func (t *Table) Judge(now time.Time, r Require, f Failure, began *Table) Ruling {
 	f.After = f.After.with(f.Node, f.Condition)
-	row := decide(t.factsOf(now, &f))
+	known := t.factsOf(now, &f)
+	row := decide(known)
 	ruling := Ruling{State: row.state, IsExcused: !row.counts.has(r)}
-	if ruling.IsExcused && row.state == Terminating && f.After.Member != nil {
+	if !ruling.IsExcused {
+		ruling.Remedy = t.remedyOf(known, &f, r)
+	} else if row.state == Terminating && f.After.Member != nil {
 		ruling.LeftOut = t.survivorOf(&f, began)
 	}
 	return ruling
@@ -78,6 +84,11 @@ func (t *Table) factsOf(now time.Time, f *Failure) facts {
 	source, code := f.After.source(), f.code()
 	if source == ready && f.Before.source() == notReady {
 		source = notReady
+	}
+	// A caller that has stalled hears of an old stop as if it were new. The machine of a contact can have booted since,
+	// so only a refusal shows that the sidecar is still stopping.
+	if f.After.isContact && f.Verdict != "rejected" && t.resultOf(now, f, code) == noSidecar {
+		source = listed
 	}
 	notice := f.After.notice(now, code)
 	if notice == leaving && f.followsExit(now) {
@@ -141,10 +152,14 @@ func (t *Table) absenceOf(f *Failure, code string) facts {
 	// Entries do not name topics, so nothing shows whether the predecessor had a subscriber that is reconnecting.
 	isFirstStart := !f.IsForTopic && (c.App == protocol.AppUnseen || c.OnlySubscribes) && !t.wasServed(f)
 	switch {
+	case f.isLoading():
+		return loading
 	case c.PortClosed:
 		return portClosed
 	case c.Order != protocol.OrderNone && !lacksMethod:
 		return exited
+	case c.App == protocol.AppGone && f.After.isDropped:
+		return idle
 	case f.Before.IsListed(), f.After.IsListed():
 		return noApp
 	case code == protocol.CodeNeverServed && t.List.IsWhole, isFirstStart, c.App == protocol.AppUndrained:

@@ -3,14 +3,63 @@ package instances
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/starlingmesh/starling/internal/base/human"
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Problem names the instances that make the outcome of a call `unknown`, and both remedies. It is empty if there are
+// This file has the remedies for failed calls. They are a part of the reason of a result, or of the problem of a call,
+// so the command, the libraries, the gateway, `starling check` and the web UI show the same ones.
+const (
+	remedyUnlist = "start its sidecar, or remove it from the list if it is retired"
+	remedyForget = "if its machine is gone for good, run `starling forget %s`"
+	remedyFleet  = "in a fleet whose machines come and go, set forget_after"
+	remedySelect = "if only some nodes offer the method, select them with --serving or the option serving"
+	remedyStart  = "if it starts slowly, raise the timeout, or set require: serving (--require serving)"
+	remedyExcuse = "to excuse instances that start or stop, set require: serving (--require serving)"
+	// RemedyDrain is for a sidecar that runs without an application.
+	RemedyDrain = "if it is a one-off job or an idle machine, run `starling drain` there"
+)
+
+// remedyOf returns what helps against a failure that counts, or an empty string.
+func (t *Table) remedyOf(known facts, f *Failure, r Require) string {
+	var remedies []string
+	add := func(fits bool, remedy string) {
+		if fits {
+			remedies = append(remedies, remedy)
+		}
+	}
+	lacksMethod := f.code() == protocol.CodeNeverServed && !f.IsForTopic && !t.wasServed(f)
+	lacksApp := f.AwayFor > 0
+	isIdle := lacksApp && (!f.Condition.Serves() || known&portClosed != 0) && f.Condition.Order == protocol.OrderNone
+	isExcusable := r != RequireServing && !decide(known).counts.has(RequireServing)
+	mayStart := lacksApp && known&idle == 0 && f.AwayFor < StartMax
+	isDown := known&noSidecar != 0 && f.After.status() == down
+
+	add(mayStart && r != RequireServing, remedyStart)
+	add(isExcusable && !mayStart, remedyExcuse)
+	add(lacksMethod && t.isServed(f.Method), remedySelect)
+	add(isIdle, RemedyDrain)
+	// A list of addresses has to drop it instead. Kubernetes keeps the pod of a DaemonSet as long as its Node exists.
+	add(isDown && known&(listed|ready) == 0, fmt.Sprintf(remedyForget, human.ShellWord(f.After.Name)))
+	add(isDown && t.List.CouldForget(), remedyFleet)
+	return strings.Join(remedies, "; ")
+}
+
+func (t *Table) isServed(method string) bool {
+	serves := func(m *protocol.Member) bool { return slices.Contains(m.Entry.Handlers, method) }
+	return slices.ContainsFunc(t.Targets.Members, serves)
+}
+
+// CouldForget reports whether forget_after would retire absent instances, and is not set. Unlike its default, it also
+// applies without a majority.
+func (l *List) CouldForget() bool { return l.ForgetAfter == 0 && !l.HasAll() }
+
+// Problem names the instances that make the outcome of a call `unknown`, and the remedies. It is empty if there are
 // none. needsForce means that this node has no majority.
-func (l LeftOut) Problem(needsForce bool) string {
+func (l LeftOut) Problem(list *List, needsForce bool) string {
 	if len(l.Instances) == 0 {
 		return ""
 	}
@@ -38,8 +87,12 @@ func (l LeftOut) Problem(needsForce bool) string {
 	if more := len(l.Instances) - len(shown); more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
-	return "no sidecar answers for " + names + "; if the application still runs, start its sidecar; if it is retired, " +
-		strings.Join(retire, " and ")
+	problem := "no sidecar answers for " + names + "; if the application still runs, start its sidecar; " +
+		"if it is retired, " + strings.Join(retire, " and ")
+	if len(members) > 0 && list.CouldForget() {
+		problem += "; " + remedyFleet
+	}
+	return problem
 }
 
 // isEntry reports whether a name is an entry of a list, which unlike a member is named with its port.

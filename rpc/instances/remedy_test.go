@@ -1,9 +1,46 @@
 package instances
 
 import (
+	"cmp"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/starlingmesh/starling/overlay/protocol"
 )
+
+func TestAFailureNamesTheRemedyThatFits(t *testing.T) {
+	absent := func(awayFor time.Duration) Failure {
+		return Failure{Verdict: "no_handler", AwayFor: awayFor, Condition: protocol.Condition{App: protocol.AppGone}}
+	}
+	runs := protocol.Condition{App: protocol.AppRuns}
+	const forget = "if its machine is gone for good, run `starling forget a-1`"
+	for _, c := range []struct {
+		instance string
+		failure  Failure
+		want     []string
+	}{
+		{"listed", absent(time.Second), []string{remedyStart, RemedyDrain}},
+		{"listed", absent(time.Hour), []string{RemedyDrain}},
+		{"withdrawn", absent(time.Second), []string{remedyExcuse, RemedyDrain}},
+		{"listed", Failure{Verdict: "no_handler", Code: "never_served", Condition: runs}, []string{remedySelect}},
+		{"listed", Failure{Verdict: "no_handler", Code: "never_served", Condition: runs, Method: "typo"}, nil},
+		{"listed", Failure{Verdict: "timed_out"}, nil},
+		{"listed down", Failure{Verdict: "down"}, nil},
+		{"unlisted down", Failure{Verdict: "down"}, []string{forget, remedyFleet}},
+		{"notReady longDown", Failure{Verdict: "down"}, []string{remedyExcuse, forget}},
+	} {
+		f, table := c.failure, tableWith(nil, alive(2, "a-2", "m"))
+		f.Method = cmp.Or(f.Method, "m")
+		f.Before = build(c.instance)
+		f.Before.Name = "a-1"
+		f.After = f.Before
+		if f.After.Record != nil {
+			table.List = &List{Records: []Record{*f.After.Record}}
+		}
+		expect(t, c.instance+" "+f.Verdict, table.Judge(now, RequireMembers, f, table).Remedy, strings.Join(c.want, "; "))
+	}
+}
 
 func TestTheProblemHasTheRemedyForEachKindOfName(t *testing.T) {
 	const start = "; if the application still runs, start its sidecar; if it is retired, "
@@ -11,9 +48,10 @@ func TestTheProblemHasTheRemedyForEachKindOfName(t *testing.T) {
 	many := LeftOut{Instances: strings.Split("abcdefghijklmnopqr", "")}
 	shown := "a b c d e f g h i j k l m n o p"
 
-	expect(t, "members and an entry", mixed.Problem(false),
+	expect(t, "members and an entry", mixed.Problem(&List{ForgetAfter: time.Minute}, false),
 		"no sidecar answers for a b c d:7827"+start+"run `starling forget 'a b' c` and remove d:7827 from the list")
-	expect(t, "many, without a majority", many.Problem(true),
+	expect(t, "many, without a majority", many.Problem(&List{ForgetAfter: time.Minute}, true),
 		"no sidecar answers for "+shown+" and 2 more"+start+"run `starling forget --force "+shown+"`")
-	expect(t, "only an SRV target", LeftOut{Addressless: mixed.Addressless}.Problem(false), "")
+	expect(t, "without forget_after", strings.HasSuffix(many.Problem(&List{}, true), remedyFleet), true)
+	expect(t, "only an SRV target", LeftOut{Addressless: mixed.Addressless}.Problem(&List{ForgetAfter: time.Minute}, false), "")
 }

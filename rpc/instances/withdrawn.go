@@ -38,12 +38,14 @@ func (t *Table) noteWithdrawn(now time.Time) {
 			// the sidecar before it.
 			isNewer := r.WithdrawnAt.After(startOf(m)) || (wasListed && t.List.At.After(startOf(m)))
 			i.isWithdrawn = r.Withdrawn && isNewer && !isSample
+			i.isDropped = i.isWithdrawn
 			t.NeedsNewerList = t.NeedsNewerList || (r.Withdrawn && wasListed && !isNewer && !m.TakesPart())
 			continue
 		}
 		// This node has started too late to see the entry, or has long forgotten it. So the member's own word counts.
 		// If the member is younger, this node's list may only be older than the member's.
 		hadTime := t.isOlder(m) || now.Sub(m.Since) >= protocol.RecentlyDown
+		i.isDropped = wasListed && isReliable && hadTime && t.List.IsWhole
 		isCovered := (m.Status == protocol.StatusDown && hasAll) || (i.condition().Leaves && t.List.IsWhole && t.ListIsRoll())
 		mayBeWithdrawn := wasListed && isReliable && hadTime && isCovered
 		i.isWithdrawn = mayBeWithdrawn && t.List.At.After(m.Since)

@@ -15,9 +15,10 @@
 // A call needs a plan if it is a rolling call, or if an instance is missing, restarts or starts. The plan selects
 // instances once, and divides them into batches. A call that is not rolling has one batch. Each batch has rounds: a
 // round is a call of the overlay to the instances of the batch that are ready by then. It names its targets, and a name
-// is in only one round. So no instance gets the request twice, also if its sidecar restarts, and an instance that was
-// in no round has not executed it. The rounds of a batch overlap, so that a slow handler does not use up the time of a
-// late instance. A multicall runs one round at a time only with MinReplies, or while too many rounds overlap.
+// is in another round only after a result that proves that it has not run. So no instance gets the request twice, also
+// if its sidecar restarts, and an instance that was in no round has not executed it. The rounds of a batch overlap, so
+// that a slow handler does not use up the time of a late instance. A multicall runs one round at a time only with
+// MinReplies, or while too many rounds overlap.
 //
 // Example: web-2 is listed, and its sidecar joins a second after the call has begun.
 //
@@ -36,5 +37,6 @@
 //	batch.go    their selection, their batches and their end
 //	round.go    which instances are in the next round, and which get a result instead
 //	wait.go     whether a call waits for an instance, and why
+//	again.go    which instances are asked again
 //	abcast.go   the order, the gaps and the limit of abcasts that wait
 package planner

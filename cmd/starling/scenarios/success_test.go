@@ -18,17 +18,17 @@ func TestTheExitCodeTellsWhetherACallDidWhatWasAsked(t *testing.T) {
 		caller := w.Node(1)
 		w.must(w.Node(3), "drain")
 		for _, call := range []string{"multicall demo.echo", "multicall demo.echo --stream"} {
-			w.awaitOutput(caller, spread, call, term.Partial, "add --require serving")
+			w.awaitOutput(caller, spread, call, term.Partial, "--require serving")
 			w.must(caller, call+" --require serving")
 			w.must(caller, call+" --min-replies 2")
 			w.awaitOutput(caller, spread, call+" --min-replies 2 --expect 3", term.Partial, "2 of 3 expected")
 		}
-		w.awaitOutput(caller, spread, "abcast demo.echo --confirm handler", term.Partial, "add --require serving")
+		w.awaitOutput(caller, spread, "abcast demo.echo --confirm handler", term.Partial, "--require serving")
 		w.Node(2).Kill()
 		w.Sleep(30 * time.Second)
 		for _, call := range []string{"multicall demo.echo", "multicall demo.echo --stream"} {
 			if out, code := w.run(caller, call); code != term.Partial || strings.Contains(out, "--require") {
-				t.Errorf("%s must fail without a hint, and exits with %d:\n%s", call, code, out)
+				t.Errorf("%s must fail with a hint only for the drained node, and exits with %d:\n%s", call, code, out)
 			}
 		}
 	})

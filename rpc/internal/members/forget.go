@@ -33,7 +33,7 @@ func (s *Service) Forget(
 	}
 	if !r.GetForce() && !s.HasMajority() {
 		return nil, api.Errorf(api.BadRequest, "this node has no majority, so the members may be running on the other side of a partition; "+
-			"if you are sure that they have stopped, use force")
+			"if you are sure that they have stopped, use --force")
 	}
 	former, err := elsewhere(ctx, r.GetNodes())
 	if err != nil {

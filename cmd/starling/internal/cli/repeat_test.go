@@ -30,7 +30,7 @@ func TestTheHintForAnInstanceOfAnotherClusterHasItsRemedy(t *testing.T) {
 	c.SetErr(&hint)
 	r := newRepetition(c, []string{"cache.clear"})
 	r.add(&starlingv1.NodeVerdict{Name: "a", NodeId: "1", Executed: "yes"})
-	r.add(&starlingv1.NodeVerdict{Name: "10.0.0.2:7827", Executed: "no", Reason: "rejected; " + health.OtherClusterFix})
+	r.add(&starlingv1.NodeVerdict{Name: "10.0.0.2:7827", Executed: "no", Cause: "other_cluster"})
 	r.print(c)
 	if want := "not in the cluster: 10.0.0.2:7827; " + health.OtherClusterFix + "\n"; hint.String() != want {
 		t.Errorf("the hint is %q", &hint)

@@ -13,15 +13,21 @@ func (r *Calls) refusal(now time.Time, c *call) (protocol.Result, bool) {
 	self := r.members.Self()
 	switch refusal, refuses := once.Refusal(self, r.leaving, c.Select.Draining); {
 	case !c.Select.Match(self):
-		return once.Rejected("the node is not selected by the call's targets"), true
+		return unselected("the node is not selected by the call's targets"), true
 	case refuses:
 		return refusal, true
 	case !now.Before(c.Deadline):
 		return once.Rejected("the request arrived after the caller's deadline"), true
 	case r.started.After(c.Began):
-		return once.Rejected("the node started after the call"), true
+		return unselected("the node started after the call"), true
 	}
 	return protocol.Result{}, false
+}
+
+func unselected(why string) protocol.Result {
+	r := once.Rejected(why)
+	r.Code = protocol.CodeUnselected
+	return r
 }
 
 // decide passes the request to the application, or rejects it.

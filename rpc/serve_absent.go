@@ -1,0 +1,42 @@
+package rpc
+
+import (
+	"time"
+
+	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/overlay/protocol"
+)
+
+// absences has the times at which methods lost their last application, so that callers can wait for one that restarts,
+// and not for one that is dead. Service.mu guards it. The zero value has none.
+type absences struct {
+	byMethod map[string]time.Time // at most protocol.MaxHandlers; beyond that, all are forgotten
+	last     time.Time            // of any method
+}
+
+// noteAbsencesLocked takes the methods that an application has given up.
+func (s *Service) noteAbsencesLocked(methods []string) {
+	a := &s.absences
+	for _, method := range methods {
+		if len(s.methods[method]) > 0 {
+			continue
+		}
+		if a.byMethod == nil || len(a.byMethod) >= protocol.MaxHandlers {
+			a.byMethod = map[string]time.Time{}
+		}
+		a.last = time.Now()
+		a.byMethod[method] = a.last
+	}
+}
+
+// awayForLocked returns protocol.Result.AwayFor for a method that no application serves. It is zero if other methods
+// are served and this one never was, because then its name is usually misspelled.
+func (s *Service) awayForLocked(method string) time.Duration {
+	since, wasServed := s.absences.byMethod[method]
+	if len(s.methods) == 0 {
+		since = deadline.Later(s.absences.last, s.started.Add(s.instance.UndrainedAfter()))
+	} else if !wasServed {
+		return 0
+	}
+	return max(time.Since(since), time.Millisecond)
+}
