@@ -9,6 +9,8 @@ import (
 const (
 	// contactTime is the time that two sidecars get to connect and to exchange their news.
 	contactTime = time.Second
+	// peersMax is the number of connections that a sidecar accepts.
+	peersMax = 5
 	// retryMax is the longest time between two attempts at a silent address: the manual's minute, with some jitter.
 	retryMax = 75 * time.Second
 )
@@ -55,10 +57,10 @@ func (w *world) retryTime(m, to *machine, silentSince time.Time) time.Duration {
 		return retryMax
 	}
 	failedFor := min(time.Since(silentSince), time.Since(m.startedAt))
-	if failedFor == 0 {
+	if failedFor == 0 && len(w.slots) <= peersMax+1 { // in a larger crowd, the first contacts can all be full
 		return 0
 	}
-	return min(failedFor*5/4+time.Second, retryMax)
+	return min(max(failedFor, time.Second/5)*5/4+time.Second, retryMax)
 }
 
 // noteMeetings ends the backoff between a caller and the machines that ran its call, because these have connected.

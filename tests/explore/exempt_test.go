@@ -237,7 +237,10 @@ func (w *world) hasDoubt(c *call) bool {
 		isReached := func(at *moment) bool { return at.machines[c.from].reaches(&at.machines[m.id]) }
 		_, isHeard := v[m.id]
 		isAsked := m.runsOf(c) > 0 || (isHeard && w.sometime(c.began.at, c.ended.at, isReached))
-		if !isAsked && !w.hasSuccessor(v, m) && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
+		// A new machine gets its static list before the others, so its list has dropped a retired one already.
+		caller := &c.began.machines[c.from]
+		isDropped := m.isRetired && w.source.isStatic() && w.listsAll() && !slices.Contains(caller.contacts, m.ip)
+		if !isAsked && !isDropped && !w.hasSuccessor(v, m) && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
 			return true
 		}
 	}

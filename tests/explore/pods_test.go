@@ -73,17 +73,21 @@ func (w *world) deletePod(m *machine) {
 
 // A watch reports the pods to one sidecar like the strategy kubernetes: a terminating pod is reported, and then
 // withdrawn. Each machine reaches the API server, even during a cut.
-type watch struct{ *source }
+type watch struct {
+	*source
+
+	refresh chan struct{} // asks for all pods again
+}
 
 func (k watch) Run(ctx context.Context, sink discovery.Sink) error {
 	isTerminating := func(c discovery.Candidate) bool { return c.Terminating == discovery.Yes }
 	var known []discovery.Candidate
-	for isFirst := true; ; isFirst = false {
+	for isFirst, isAsked := true, false; ; isFirst = false {
 		k.mu.Lock()
 		changed := k.changed
 		k.mu.Unlock()
 		pods := k.world.latest.Load().pods()
-		if isFirst || !slices.EqualFunc(pods, known, discovery.Candidate.Equal) {
+		if isFirst || isAsked || !slices.EqualFunc(pods, known, discovery.Candidate.Equal) {
 			if !isFirst {
 				sink.Observe(discovery.Delta{Upserts: slices.DeleteFunc(slices.Clone(pods), func(c discovery.Candidate) bool {
 					return slices.ContainsFunc(known, c.Equal)
@@ -96,6 +100,9 @@ func (k watch) Run(ctx context.Context, sink discovery.Sink) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+			isAsked = false
+		case <-k.refresh:
+			isAsked = true
 		}
 		select {
 		case <-ctx.Done():

@@ -45,23 +45,24 @@ func (w *world) repair() (failed []*call) {
 // error blames the source, it restarts a sidecar that has old seeds for its gossip, because no reload applies those.
 func (w *world) followAdvice(c *call) {
 	m := w.all[c.from]
-	blamesSource := strings.Contains(c.failure(), "source "+byGossip) || strings.Contains(c.failure(), "discovery names")
-	if w.discovery == byGossip && blamesSource && !slices.Equal(m.joins, m.contacts) {
+	names := func(words string) bool { return strings.Contains(c.failure(), words) }
+	blamesSource := names("source "+byGossip) || names("discovery names") || names("none of its seeds")
+	if w.discovery == byGossip && blamesSource && !slices.Equal(m.saved, m.contacts) {
 		w.stopSidecar(m)
 		w.awaitStops([]*machine{m})
 		w.startSidecar(m)
 		return
 	}
-	if c.results == nil || !strings.Contains(c.failure(), "starling forget") {
+	if c.results == nil || !names("starling forget") {
 		return
 	}
-	names := slices.Clone(c.results.LeftOut)
+	absent := slices.Clone(c.results.LeftOut)
 	for _, v := range c.results.Verdicts {
 		if !v.OK() && !v.Excused {
-			names = append(names, v.Name)
+			absent = append(absent, v.Name)
 		}
 	}
-	for _, name := range names {
+	for _, name := range absent {
 		if !slices.ContainsFunc(w.slots, func(s *machine) bool { return s.name == name && !s.isRetired }) {
 			w.forgetAt(m, name)
 		}

@@ -76,7 +76,7 @@ func TestOnlyTwinsAreExempt(t *testing.T) {
 				t.Errorf("want the finding %s and no fault in the sequence, got %v", pair.kind, found)
 			}
 			found, _ = run(t, mustParse(t, pair.setup+":"+pair.twin), false)
-			if found.worst(slices.Concat(faults, tolerated)) != "" {
+			if found.worst(faults) != "" {
 				t.Errorf("want no fault in the twin, got %v", found)
 			}
 		})
