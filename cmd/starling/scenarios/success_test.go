@@ -27,7 +27,7 @@ func TestTheExitCodeTellsWhetherACallDidWhatWasAsked(t *testing.T) {
 		w.Node(2).Kill()
 		w.Sleep(30 * time.Second)
 		for _, call := range []string{"multicall demo.echo", "multicall demo.echo --stream"} {
-			if out, code := w.run(caller, call); code != term.Partial || strings.Contains(out, "--require") {
+			if out, code := w.run(caller, call); code != term.Partial || strings.Count(out, "--require") != 1 {
 				t.Errorf("%s must fail with a hint only for the drained node, and exits with %d:\n%s", call, code, out)
 			}
 		}
