@@ -372,3 +372,21 @@ func TestMirrorsThatReadSlowlyNeedLittleMemory(t *testing.T) {
 		})
 	}
 }
+
+func TestManyWorkersThatHangLeaveRoomForALargeMessageToAnotherOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t, withChartBudget)
+		healthy := s.crowd(64)[0]
+		for range 2000 {
+			s.receiveAbcast(protocol.CastBody{Method: "/m"})
+			s.drain(healthy)
+			time.Sleep(10 * time.Millisecond)
+		}
+
+		s.receiveAbcast(protocol.CastBody{Method: "/m", Payload: make([]byte, protocol.MaxPayload)})
+
+		if got := s.drain(healthy); got != protocol.MaxPayload {
+			t.Errorf("the healthy worker got %d bytes: %v", got, s.cfg.Memory)
+		}
+	})
+}

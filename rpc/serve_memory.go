@@ -35,10 +35,14 @@ func (t *task) cost() int {
 
 // takeMemory counts a task for the queue of an application, and reports whether there is room for it.
 func (t *task) takeMemory(a *App) bool {
-	cost := t.cost()
+	cost, q := t.cost(), &a.requests
+	entries := q.len() * taskBytes
+	if q.account.Hangs() { // all workers can hang together, and must still leave room for a large message to another one
+		entries *= len(a.svc.methods[t.method])
+	}
 	// No caller waits for a one-way request, so it can be in the queue for a long time. It needs as much free memory as
 	// the queue has then, and its own size again. So there is always some left for new calls.
-	leavesRoom := !t.oneWay || a.memory.Fits(a.requests.bytes+a.requests.len()*taskBytes+2*cost)
+	leavesRoom := !t.oneWay || a.memory.Fits(q.bytes+entries+2*cost)
 	if !leavesRoom || !a.memory.Take(cost) {
 		return false
 	}
