@@ -63,6 +63,9 @@ type Host interface {
 
 // Link is a link with one peer. If one of its connections ends, the link ends. Set the exported fields before Run.
 type Link struct {
+	// IsTouched means that the event loop has yet to call Flush. Only that goroutine uses it.
+	IsTouched bool
+
 	ID     protocol.LinkID
 	Theirs protocol.LinkID // the peer's ID of the link, which additional connections contain
 	Kind   protocol.LinkKind

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -44,6 +45,7 @@ func (p *pipe) hangup() {
 func (p *pipe) write() {
 	var own []byte // for short writes
 	busy := activity{link: p.link}
+	defer context.AfterFunc(p.link.ctx, p.poke)() // a select for each write would cost more
 	for {
 		limit := maxWrite
 		if p.link.out.now.Load() != nil { // a fault affects each record
@@ -76,12 +78,10 @@ func (p *pipe) write() {
 			_ = p.conn.SetWriteDeadline(time.Now().Add(p.link.limits.WriteStall))
 			_ = p.conn.CloseWrite()
 			return
+		case p.link.ctx.Err() != nil:
+			return
 		default:
-			select {
-			case <-p.wake:
-			case <-p.link.over:
-				return
-			}
+			<-p.wake
 		}
 	}
 }
