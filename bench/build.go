@@ -108,6 +108,7 @@ func buildOutages(ctx context.Context, sidecar string) (files outages.Files, ver
 		Starling: sidecar,
 		NATS:     filepath.Join(b.dir, "nats-server"),
 		Purger:   filepath.Join(b.dir, "purger"),
+		Cacher:   filepath.Join(b.dir, "cacher"),
 		Guide:    filepath.Join(b.own, "docs/how-to/purge-varnish.md"),
 	}
 	if sidecar == "" {
@@ -123,7 +124,10 @@ func buildOutages(ctx context.Context, sidecar string) (files outages.Files, ver
 	_, err2 := b.run(ctx, ".", "go", "build", "-buildvcs=false", "-o", files.Purger, "./apps/purger")
 	server, err3 := b.run(ctx, ".", "go", "list", "-m", "-f", "{{.Version}}", natsServer)
 	client, err4 := b.run(ctx, ".", "go", "list", "-m", "-f", "{{.Version}}", "github.com/nats-io/nats.go")
-	return files, versions + ", NATS " + server + ", nats.go " + client, errors.Join(err1, err2, err3, err4)
+	_, err5 := b.run(ctx, ".", "go", "build", "-buildvcs=false", "-o", files.Cacher, "./apps/cacher")
+	rueidis, err6 := b.run(ctx, ".", "go", "list", "-m", "-f", "{{.Version}}", "github.com/redis/rueidis")
+	versions += ", NATS " + server + ", nats.go " + client + ", rueidis " + rueidis
+	return files, versions, errors.Join(err1, err2, err3, err4, err5, err6)
 }
 
 // starling builds the sidecar of a source tree, and an application with the client library of that tree.

@@ -20,6 +20,7 @@ import (
 type outageOptions struct {
 	systems    []outages.System
 	operations []outages.Operation
+	hasWorkers bool // see workerCaches
 	seeds      []int
 	sidecar    string // empty: that of this source tree
 	settle     time.Duration
@@ -36,6 +37,8 @@ type outageRun struct {
 	Busy     float64      `json:"busy_percent"` // of the machine's CPU time during the run
 	Delay    float64      `json:"delay_ms"`     // 99 % of the purges were sent at most this late
 	Rows     outages.Rows `json:"rows"`
+
+	Workers outages.WorkerRows `json:"workers,omitempty"`
 }
 
 // About names the machine, the versions and the seeds, and how busy the machine was.
@@ -45,11 +48,14 @@ func (r *outageRun) About() string {
 		r.Machine, r.Versions, strings.Trim(fmt.Sprint(r.Seeds), "[]"), r.Load, r.Busy, r.Delay)
 }
 
+// workerCaches stands for all operations of the shop whose workers have the caches. It always runs both of its systems.
+var workerCaches = outages.Operation{Name: "workers"}
+
 func parseOutages(args []string) (o outageOptions, err error) {
 	f := flag.NewFlagSet("bench outages", flag.ContinueOnError)
 	systemName := func(s outages.System) string { return s.Name }
 	operationName := func(o outages.Operation) string { return o.Name }
-	all := slices.Concat(outages.Operations, outages.Imports)
+	all := slices.Concat(outages.Operations, outages.Imports, []outages.Operation{workerCaches})
 	systems := f.String("systems", names(outages.Systems, systemName), "systems to measure")
 	operations := f.String("operations", names(all, operationName), "what happens to each shop")
 	seeds := f.String("seeds", "1,2,3", "each seed chooses victims and times of purges, equally for all systems")
@@ -83,6 +89,10 @@ func parseOutages(args []string) (o outageOptions, err error) {
 	if o.report && (!whole || len(o.seeds) < 3 || o.settle != outages.Settle) {
 		return o, errors.New("-report publishes a whole run with at least three seeds; " +
 			"remove -systems, -operations, -seeds and -settle")
+	}
+	if last := len(o.operations) - 1; o.operations[last].Name == workerCaches.Name {
+		o.operations = o.operations[:last]
+		o.hasWorkers = true
 	}
 	return o, nil
 }
@@ -129,7 +139,7 @@ func runOutages(ctx context.Context, args []string) error {
 	err = run.measure(ctx, o, files, dir)
 	run.Rows.Print(os.Stdout)
 	fmt.Printf("%s\n%s\n", run.Rows.ByOperation(), run.Rows.Totals("all operations"))
-	fmt.Printf("%s\n%s\n", run.Rows.OfImports(), run.About())
+	fmt.Printf("%s\n%s\n%s\n", run.Rows.OfImports(), run.Workers.Table(), run.About())
 	say("the run has taken %v", time.Since(began).Round(time.Second))
 	if run.Delay > delayMax {
 		say("WARNING: the machine was too busy, which has disturbed the figures; stop other work, or lower -parallel")
@@ -159,7 +169,33 @@ func (r *outageRun) measure(ctx context.Context, o outageOptions, files outages.
 		r.Delay = quantile(delays, 0.99)
 	}
 	_, err2 := r.runShops(ctx, o.trials(files, imports, o.seeds[:1]), o.parallel, filepath.Join(dir, "imports"))
+	if o.hasWorkers {
+		err2 = errors.Join(err2, r.runWorkers(ctx, files, dir))
+	}
 	return errors.Join(err, err2, ctx.Err())
+}
+
+// runWorkers runs the shops whose workers have the caches, all at once.
+func (r *outageRun) runWorkers(ctx context.Context, files outages.Files, dir string) (failed error) {
+	var mu sync.Mutex // guards r.Workers and failed
+	var wg sync.WaitGroup
+	for _, seed := range r.Seeds {
+		for _, system := range outages.WorkerSystems {
+			wg.Go(func() {
+				name := fmt.Sprintf("workers-%s-%d", system.Name, seed)
+				rows, err := outages.Trial{Files: files, System: system, Seed: seed}.RunWorkers(ctx, filepath.Join(dir, name))
+				mu.Lock()
+				defer mu.Unlock()
+				r.Workers = append(r.Workers, rows...)
+				if err != nil {
+					failed = errors.Join(failed, fmt.Errorf("the shop %s: %w", name, err))
+				}
+			})
+			time.Sleep(stagger)
+		}
+	}
+	wg.Wait()
+	return failed
 }
 
 // runShops returns how many milliseconds each purge was late. Shops mostly wait, so several run at once.

@@ -5,5 +5,7 @@
 // namespace. The shop changes a page that each cache has, and sends its purge once. operations.go lists what happens to
 // the shop, systems.go what runs on the machines, and judge.go what is counted.
 //
+// In a second shop, workers have the caches in their memory: see workers.go, and reads.go for what is counted there.
+//
 // The package builds no binary and writes no page.
 package outages

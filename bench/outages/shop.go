@@ -76,15 +76,21 @@ func (t Trial) Run(ctx context.Context, dir string, report func(Row)) ([]time.Du
 	return s.delays, context.Cause(s.ctx)
 }
 
-// build creates the machines, and installs the system.
-func (s *shop) build() error {
+func (s *shop) addRouter() error {
 	n, err := newNamespace()
 	if err != nil {
 		return err
 	}
 	s.namespaces = append(s.namespaces, n)
 	s.router = router{n}
-	s.must(s.router.forward())
+	return s.router.forward()
+}
+
+// build creates the machines, and installs the system.
+func (s *shop) build() error {
+	if err := s.addRouter(); err != nil {
+		return err
+	}
 	balancers := s.add("balancer", 1, "")
 	caches := s.add("cache", 4, statusPort+"/readyz")
 	s.entries = s.add("entry", 2, entryPort+"/healthz")

@@ -30,8 +30,8 @@ var Systems = []System{
 
 // Files has the paths of what the systems need.
 type Files struct {
-	Starling, NATS, Purger string // binaries
-	Guide                  string // the page with the configuration of Starling
+	Starling, NATS, Purger, Cacher string // binaries
+	Guide                          string // the page with the configuration of Starling
 }
 
 func installLoop(s *shop) error {
