@@ -19,8 +19,8 @@ import (
 
 // The caches of the client libraries drop their entries when a message or a gap arrives. Neither arrives from an
 // instance whose sidecar is absent, although its application goes on writing. So this file has the rule on which they
-// rely: a node is sure of a cache while it knows the members, and no instance with that cache is unheard. Otherwise it
-// is in doubt. It tells the applications when it was last sure, and they do the rest: see CacheLease in session.proto.
+// rely: a node is sure of a cache while it knows and reaches the members, and no instance with that cache is unheard.
+// Otherwise it is in doubt. It tells the applications when it was last sure: see CacheLease in session.proto.
 
 const (
 	// cachesEvery is the time between two applications of the rule. A doubt can look longer by twice as much.
@@ -51,7 +51,7 @@ type cache struct {
 // Doubt is the reason why invalidations of a cache may not arrive.
 type Doubt struct {
 	Cache     string
-	Instances []string // at most instances.LeftOutMax; empty if this node does not know the members
+	Instances []string // at most instances.LeftOutMax; empty if the cause is on this node
 	Problem   string   // for people, with the remedy; empty: there is no doubt
 
 	since time.Time
@@ -68,7 +68,12 @@ type cacheFacts struct {
 
 func (s *Service) cacheFacts() *cacheFacts {
 	now, table := time.Now(), s.Instances()
-	f := &cacheFacts{at: now, list: table.List, incomplete: s.incomplete(s.members().Alive)}
+	members := s.members()
+	f := &cacheFacts{at: now, list: table.List, incomplete: s.incomplete(members.Alive)}
+	// A node without links accuses nobody, because the fault may be its own. So its members go on looking alive.
+	if len(*members.Linked) == 0 && members.Alive > 1 {
+		f.incomplete = cmp.Or(f.incomplete, "this node has no connection to the other members; check its network")
+	}
 	// While a node joins, each instance of its roll looks absent, and the remedy would be to forget a healthy one.
 	if f.incomplete == "" || !s.cfg.Life.State().Waits(life.Members) {
 		f.unheard = table.Unheard(now)

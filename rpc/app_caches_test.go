@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/protocol"
 	"github.com/starlingmesh/starling/rpc/api"
 	"github.com/starlingmesh/starling/rpc/delivery"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -16,6 +17,7 @@ const prices, stock = api.CachePrefix + "prices", api.CachePrefix + "stock"
 
 // cacheApp connects an application that takes leases, and subscribes it to some topics.
 func (s *testService) cacheApp(topics ...string) *App {
+	s.Handle(protocol.NeighborUp{Link: 1, Peer: protocol.PeerInfo{ID: nodeID(2)}})
 	a := s.connectWith(&starlingv1.Hello{CacheLeases: true, Isolation: true}, &starlingv1.Register{})
 	a.subscribe(&starlingv1.Subscribe{Id: 1, Add: topics})
 	synctest.Wait()

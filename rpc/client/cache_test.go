@@ -57,10 +57,10 @@ func newCacheWorker(t *testing.T, n *nodetest.Node, name string) *cacheWorker {
 	return w
 }
 
-// startCaches returns three nodes, each with a worker.
-func startCaches(t *testing.T) (c *nodetest.Cluster, workers []*cacheWorker) {
+// startCaches returns a cluster with a worker on each node.
+func startCaches(t *testing.T, nodes int) (c *nodetest.Cluster, workers []*cacheWorker) {
 	t.Helper()
-	c = nodetest.Start(t, nodetest.Options{Nodes: 3, NoApps: true})
+	c = nodetest.Start(t, nodetest.Options{Nodes: nodes, NoApps: true})
 	for _, n := range c.Nodes() {
 		workers = append(workers, newCacheWorker(t, n, "prices"))
 	}
@@ -109,7 +109,7 @@ func TestNoValueIsStaleForLongDuringAnOutage(t *testing.T) {
 		for side, pair := range map[string][2]int{"writer": {0, 1}, "reader": {1, 0}} {
 			t.Run(name+" at the "+side, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c, workers := startCaches(t)
+					c, workers := startCaches(t, 3)
 					writer, reader := workers[pair[0]], workers[pair[1]]
 					stale := longestStale(c, writer, reader, func() { outage.begin(c) }, func() { outage.end(c) })
 					if t.Logf("stale for %v", stale); stale > outage.bound*time.Second {
@@ -121,6 +121,20 @@ func TestNoValueIsStaleForLongDuringAnOutage(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// A node that loses all its links at once accuses nobody, so its members stay alive for a long time.
+func TestANodeWithoutLinksIsInDoubtAtAnyMomentOfItsPings(t *testing.T) {
+	for phase := range 4 {
+		synctest.Test(t, func(t *testing.T) {
+			c, workers := startCaches(t, 4)
+			c.Sleep(time.Duration(phase) * time.Second / 2)
+			stale := longestStale(c, workers[0], workers[3], func() { c.Partition(c.Node(4)) }, c.Heal)
+			if t.Logf("stale for %v", stale); stale > 11*time.Second {
+				t.Error("that is too long")
+			}
+		})
 	}
 }
 
@@ -159,7 +173,7 @@ func TestOnlyAnAbsentInstanceWithTheCacheShortensItsEntries(t *testing.T) {
 
 func TestTheFirstInvalidationOfANodeSurvivesAShortCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, workers := startCaches(t)
+		c, workers := startCaches(t, 3)
 		c.Node(1).Kill()
 		c.Sleep(time.Second)
 		old := workers[1].loadedAt("a")
@@ -175,7 +189,7 @@ func TestTheFirstInvalidationOfANodeSurvivesAShortCrash(t *testing.T) {
 
 func TestAnInvalidationCostsEachWorkerTwoLoads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, workers := startCaches(t)
+		c, workers := startCaches(t, 3)
 		for step := range 100 {
 			if step == 1 {
 				workers[0].Invalidate("a")
@@ -195,7 +209,7 @@ func TestAnInvalidationCostsEachWorkerTwoLoads(t *testing.T) {
 
 func TestTooManyInvalidationsWithoutASidecarBecomeOneClear(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, workers := startCaches(t)
+		c, workers := startCaches(t, 3)
 		events, err := workers[1].app.ListenWith(t.Context(), "starling-cache.prices", client.SkipWhenSlow())
 		succeeds(t, err)
 		c.Node(1).Kill()
