@@ -55,6 +55,9 @@ func (w *world) callFrom(m *machine) *call {
 	}
 	c := &call{payload: strconv.Itoa(len(w.calls)), from: m.id, caller: m.serving[len(m.serving)-1], began: w.record()}
 	w.calls = append(w.calls, c)
+	if w.has(withCache) {
+		w.write(m, c.caller)
+	}
 	var results *client.Results
 	var err error
 	w.meanwhile(func() { results, err = w.send(c) }, func() {

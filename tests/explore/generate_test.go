@@ -65,6 +65,9 @@ var (
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
+// cacheEvery is the distance between two seeds whose sequences test caches instead of calls.
+const cacheEvery = 8
+
 // generate returns the sequence of a seed. A third of all sequences have only orderly events, because only those can
 // show a needless failure. Small clusters and short gaps are the most common, because they cost the least.
 func generate(seed uint64) sequence {
@@ -76,6 +79,10 @@ func generate(seed uint64) sequence {
 	}
 	s.isRun = s.isRun && s.discovery != byKubernetes
 	s.options = drawOptions(r, s.setup)
+	if seed%cacheEvery == 0 {
+		s.workers = max(s.workers, 1)
+		s.options = s.options&withPort | selectServing | withCache
+	}
 	stories := orderlyStories
 	if r.IntN(3) > 0 {
 		stories = slices.Concat(orderlyStories, roughStories)
