@@ -20,7 +20,7 @@ import (
 // The caches of the client libraries drop their entries when a message or a gap arrives. Neither arrives from an
 // instance whose sidecar is absent, although its application goes on writing. So this file has the rule on which they
 // rely: a node is sure of a cache while it knows and reaches the members, and no instance with that cache is unheard.
-// Otherwise it is in doubt. It tells the applications when it was last sure: see CacheLease in session.proto.
+// Otherwise it is in doubt. Its leases state when it was last sure: see CacheLease in session.proto.
 
 const (
 	// cachesEvery is the time between two applications of the rule. A doubt can look longer by twice as much.
@@ -70,7 +70,7 @@ func (s *Service) cacheFacts() *cacheFacts {
 	now, table := time.Now(), s.Instances()
 	members := s.members()
 	f := &cacheFacts{at: now, list: table.List, incomplete: s.incomplete(members.Alive)}
-	// A node without links accuses nobody, because the fault may be its own. So its members go on looking alive.
+	// A node without links accuses no member, because the fault may be its own. So they go on looking alive.
 	if len(*members.Linked) == 0 && members.Alive > 1 {
 		f.incomplete = cmp.Or(f.incomplete, "this node has no connection to the other members; check its network")
 	}

@@ -124,7 +124,7 @@ func TestNoValueIsStaleForLongDuringAnOutage(t *testing.T) {
 	}
 }
 
-// A node that loses all its links at once accuses nobody, so its members stay alive for a long time.
+// A node that loses all its links at once accuses no member, so they stay alive for a long time.
 func TestANodeWithoutLinksIsInDoubtAtAnyMomentOfItsPings(t *testing.T) {
 	for phase := range 4 {
 		synctest.Test(t, func(t *testing.T) {

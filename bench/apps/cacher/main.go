@@ -47,7 +47,8 @@ func main() {
 }
 
 func run(ctx context.Context, system, server string) error {
-	database, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{server}, DisableCache: system != "redis"})
+	options := rueidis.ClientOption{InitAddress: []string{server}, DisableCache: system != "redis"}
+	database, err := rueidis.NewClient(options)
 	if err != nil {
 		return err
 	}
