@@ -246,12 +246,14 @@ func (c *Cache[V]) renew(lease *starlingv1.CacheLease) {
 }
 
 func (c *Cache[V]) logLapseLocked(now time.Duration) {
-	text := ""
+	why := ""
 	if now >= max(c.leasedUntil, cacheBound) {
-		text = "entries of the cache live only 5 seconds: " + c.client.whyNoLease(c.doubt)
+		why = c.client.whyNoLease(c.doubt)
 	}
-	if text != c.logged && c.client.closing.Err() == nil {
-		c.client.loud().Warn(cmp.Or(text, "entries of the cache have their full life again"), "cache", c.topic)
+	if why == "" && c.logged != "" {
+		c.client.loud().Warn("entries of the cache have their full life again", "cache", c.topic)
+	} else if why != c.logged && c.client.closing.Err() == nil {
+		c.client.loud().Warn("entries of the cache live only 5 seconds", "cache", c.topic, "why", why)
 	}
-	c.logged = text
+	c.logged = why
 }

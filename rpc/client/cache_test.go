@@ -151,12 +151,12 @@ func TestOnlyAnAbsentInstanceWithTheCacheShortensItsEntries(t *testing.T) {
 		c.Node(3).Kill()
 		c.Sleep(2 * time.Minute)
 
-		if prices.loadedAt("hot") != began || prices.logged() != "" {
+		if !prices.loadedAt("hot").Equal(began) || prices.logged() != "" {
 			t.Errorf("the cache that node-3 lacks has %+v, and logs %s", prices.Stats(), prices.logged())
 		}
 		first := stock.loadedAt("hot")
 		c.Sleep(5 * time.Second)
-		if stock.loadedAt("hot") == first || !strings.Contains(stock.logged(), "starling forget node-3") {
+		if stock.loadedAt("hot").Equal(first) || !strings.Contains(stock.logged(), "starling forget node-3") {
 			t.Errorf("the cache of node-3 has %+v, and logs %s", stock.Stats(), stock.logged())
 		}
 		if got := c.Node(1).Metrics()["starling_caches_in_doubt"]; got != 1 {
@@ -181,7 +181,7 @@ func TestTheFirstInvalidationOfANodeSurvivesAShortCrash(t *testing.T) {
 		workers[0].app.Kill()
 		c.Node(1).Start()
 		c.Sleep(5 * time.Second)
-		if workers[1].loadedAt("a") == old {
+		if workers[1].loadedAt("a").Equal(old) {
 			t.Error("the old value stays")
 		}
 	})
@@ -267,9 +267,9 @@ func TestAnEntryEndsWithItsTTLOrItsPlaceOrAfterFiveSecondsWithoutALease(t *testi
 				}
 			}
 			get("a", "b", "a", "c", "a", "b")
-			time.Sleep(min(ttl, 5*time.Second) - 1)
+			time.Sleep(min(ttl, 5*time.Second) - time.Nanosecond)
 			get("b")
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			get("b")
 			if want := []int{1, 2, 1, 3, 1, 4, 4, 5}; !slices.Equal(got, want) {
 				t.Errorf("with %v, the loads are %v, want %v", ttl, got, want)
