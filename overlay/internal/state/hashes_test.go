@@ -11,7 +11,7 @@ import (
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
-// Sidecars of all releases compare the signed hash with HashEntries.
+// Sidecars, also those of the previous release, compare the signed hash with HashEntries.
 func TestTheHashOfAnUpdateIsThatOfAllEntries(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var h hashes
