@@ -8,6 +8,7 @@ import (
 	"math/bits"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -257,8 +258,12 @@ func (j *journal) judge(t *testing.T) {
 		share := 1 - float64(len(failed))/float64(len(calls))
 		t.Logf("%s: %.2f %% of %d succeeded, %d falsely; %d workers served users",
 			kind, 100*share, len(calls), falseOnes[kind], bits.OnesCount64(seen))
-		for _, o := range failed[:min(len(failed), 3)] {
-			t.Logf("%s: %v", clock(o), o.err)
+		if len(failed) > 0 {
+			var times []string
+			for _, o := range failed {
+				times = append(times, clock(o))
+			}
+			t.Logf("the failed ones began at %s; the first: %v", strings.Join(times, " "), failed[0].err)
 		}
 		if share < goal || len(calls) == 0 {
 			t.Errorf("fewer than %.1f %% of the %s succeeded", 100*goal, kind)
