@@ -89,12 +89,13 @@ func (r *recoverer) send(
 		nodes = append(nodes, order.Member.Entry.Name)
 	}
 	results := make(chan repeated, len(nodes))
-	caller := rpc.Caller{Origin: recoveryOrigin, AsksOnce: true, OnResult: func(name string, verdicts []*starlingv1.NodeVerdict) {
+	caller := rpc.Caller{Origin: recoveryOrigin, AsksOnce: true}
+	caller.OnResult = func(name string, verdicts []*starlingv1.NodeVerdict) {
 		select {
 		case results <- repeated{name, deliveryOf(request, verdicts)}:
 		default: // there is room for each target, but the event loop must never wait
 		}
-	}}
+	}
 	r.start(rpc.WithCaller(api.WithUser(ctx, request.User), caller), func(ctx context.Context) {
 		defer close(results)
 		// The original timeout can be what was left after a wait.

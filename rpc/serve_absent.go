@@ -1,9 +1,11 @@
 package rpc
 
 import (
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -12,12 +14,17 @@ import (
 type absences struct {
 	byMethod map[string]time.Time // at most protocol.MaxHandlers; beyond that, all are forgotten
 	last     time.Time            // of any method
+	// registeredAt is when an application last added a method.
+	registeredAt time.Time
 }
 
-// noteAbsencesLocked takes the methods that an application has given up.
-func (s *Service) noteAbsencesLocked(methods []string) {
+// noteAbsencesLocked takes the old and the new methods of an application.
+func (s *Service) noteAbsencesLocked(old, methods []string) {
 	a := &s.absences
-	for _, method := range methods {
+	if len(except(methods, old)) > 0 {
+		a.registeredAt = time.Now()
+	}
+	for _, method := range except(old, methods) {
 		if len(s.methods[method]) > 0 {
 			continue
 		}
@@ -33,9 +40,13 @@ func (s *Service) noteAbsencesLocked(methods []string) {
 // are served and this one never was, because then its name is usually misspelled.
 func (s *Service) awayForLocked(method string) time.Duration {
 	since, wasServed := s.absences.byMethod[method]
-	if len(s.methods) == 0 {
+	isRecovering := func(a *App) bool { return a.startup.isRecovering }
+	switch {
+	case len(s.methods) == 0:
 		since = deadline.Later(s.absences.last, s.started.Add(s.instance.UndrainedAfter()))
-	} else if !wasServed {
+	case time.Since(s.absences.registeredAt) < restart.Notice, slices.ContainsFunc(s.apps, isRecovering):
+		since = time.Now() // the Go library registers one method after the other
+	case !wasServed:
 		return 0
 	}
 	return max(time.Since(since), time.Millisecond)

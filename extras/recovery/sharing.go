@@ -50,7 +50,8 @@ type storedValue struct {
 type writtenMark struct {
 	Mark
 
-	// QuietFor is the least time from the last miss to the write, in milliseconds. Unlike a date, it needs no common clock.
+	// QuietFor is the least time from the last miss to the write, in milliseconds. Unlike a date, it needs no common
+	// clock.
 	QuietFor int64 `json:"quiet_for,omitempty"`
 }
 

@@ -2,8 +2,8 @@ package catchup
 
 import "time"
 
-// A worker loads its configuration, and needs ten more seconds to start. A reload succeeds meanwhile, because the closed
-// port excuses the instance. If the recovery waited for its turn, the worker would open its port with the old
+// A worker loads its configuration, and needs ten more seconds to start. A reload succeeds meanwhile, because the
+// closed port excuses the instance. If the recovery waited for its turn, the worker would open its port with the old
 // configuration. So a worker that starts gets the recoveries of its whole instance at once, and its library waits.
 
 // Unserved takes a request that has found no worker.

@@ -34,6 +34,7 @@ type watch struct {
 	last      Port      // a registration makes it Unknown, because the application may be about to open the port
 	lookedAt  time.Time // when the last look ended
 	wasOpen   bool
+	openedAt  time.Time // when a look last found the port open after one that found it closed
 
 	doubtedSince time.Time // when an application registered, or zero if none has or the port was open
 	idleSince    time.Time // when the last method was removed, or zero while one is served
@@ -60,6 +61,9 @@ func (w *watch) doubt(now time.Time) {
 }
 
 func (w *watch) see(now time.Time, p Port) {
+	if p == Open && w.last == Closed {
+		w.openedAt = now
+	}
 	w.isLooking = false
 	w.last = p
 	w.lookedAt = now
@@ -124,6 +128,14 @@ func (m *Machine) Confirm() { m.port.confirm() }
 
 // WasOpen reports whether a look has found the port open.
 func (m *Machine) WasOpen() bool { return m.port.wasOpen }
+
+// OpenedAt returns when the port has opened, if it is open and no method is served. Otherwise it returns zero.
+func (m *Machine) OpenedAt() time.Time {
+	if m.port.last != Open || m.port.idleSince.IsZero() {
+		return time.Time{}
+	}
+	return m.port.openedAt
+}
 
 // ShowsClosed reports whether a request would probably be excused. Callers then need not wait for the application.
 func (m *Machine) ShowsClosed() bool { return m.port.excuses() && !m.port.idleSince.IsZero() }

@@ -85,11 +85,6 @@ func (t *Table) factsOf(now time.Time, f *Failure) facts {
 	if source == ready && f.Before.source() == notReady {
 		source = notReady
 	}
-	// A caller that has stalled hears of an old stop as if it were new. The machine of a contact can have booted since,
-	// so only a refusal shows that the sidecar is still stopping.
-	if f.After.isContact && f.Verdict != "rejected" && t.resultOf(now, f, code) == noSidecar {
-		source = listed
-	}
 	notice := f.After.notice(now, code)
 	if notice == leaving && f.followsExit(now) {
 		notice = leavingAfterExit

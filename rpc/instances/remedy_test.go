@@ -53,5 +53,5 @@ func TestTheProblemHasTheRemedyForEachKindOfName(t *testing.T) {
 	expect(t, "many, without a majority", many.Problem(&List{ForgetAfter: time.Minute}, true),
 		"no sidecar answers for "+shown+" and 2 more"+start+"run `starling forget --force "+shown+"`")
 	expect(t, "without forget_after", strings.HasSuffix(many.Problem(&List{}, true), remedyFleet), true)
-	expect(t, "only an SRV target", LeftOut{Addressless: mixed.Addressless}.Problem(&List{ForgetAfter: time.Minute}, false), "")
+	expect(t, "only an SRV target", LeftOut{Addressless: mixed.Addressless}.Problem(&List{}, false), "")
 }

@@ -23,16 +23,19 @@ type unknowns struct {
 	named    []uint32 // by replies
 	answered []uint32 // they have results all the same, because the overlay knew them a moment before the table
 
+	hasWitness bool // another node has named its newest member
+
 	// See noteMoved.
 	moved   []*protocol.Member
 	excused []peer.ID
 }
 
 // Hear takes what a node that has replied knows. elapsed is the time since the start of the call.
-func (c *Call) Hear(k protocol.Known, elapsed time.Duration) {
+func (c *Call) Hear(node peer.ID, k protocol.Known, elapsed time.Duration) {
 	if c.Table == nil || c.Selector.IDs != nil {
 		return
 	}
+	c.unknown.hasWitness = c.unknown.hasWitness || (k.Newest != 0 && node != c.Table.Roster.Self)
 	// News needs a moment to reach all nodes, and a member that has joined since has not served throughout the call.
 	age := time.Duration(k.NewestAge) * time.Millisecond
 	if k.Newest != c.unknown.last && (age == 0 || age >= elapsed+restart.Notice) {
@@ -66,6 +69,19 @@ func (u *unknowns) noteResult(table *instances.Table, r *Result, j Judgment) {
 	if !r.Node.IsZero() && (r.HasSucceeded || !r.IsExtra) && !table.Knows(r.Node.Prefix()) {
 		u.answered = append(u.answered, r.Node.Prefix())
 	}
+}
+
+// Unconfirmed returns why a call cannot trust the ends that it has excused, or an empty string. resumedAt is the end of
+// this node's last stall.
+//
+// All other machines stop in order and boot again while this sidecar stalls. It then hears of their ends as if they
+// were new, and no node replies that could name their successors.
+func (c *Call) Unconfirmed(resumedAt time.Time) string {
+	if c.unknown.hasWitness || len(c.unknown.excused) == 0 || c.Selector.IDs != nil ||
+		c.Started.After(resumedAt.Add(restart.Reconnect)) {
+		return ""
+	}
+	return "this node has just stalled, and no other one has confirmed its list; retry"
 }
 
 // Overlooked returns why a call that has all its results may have missed an instance that other nodes know, or an empty

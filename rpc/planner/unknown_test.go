@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -36,7 +37,7 @@ func TestACallIsIncompleteIfANodeThatRepliedKnowsMoreThanTheCaller(t *testing.T)
 		call := &Call{Table: w.instances()}
 		call.Selector.Zone = c.zone
 
-		call.Hear(c.known(id.Prefix()), time.Second)
+		call.Hear(peer.ID{9}, c.known(id.Prefix()), time.Second)
 		if c.hasReplied {
 			call.Count(&Result{Node: id, Name: "c", HasSucceeded: true}, Judgment{})
 		}
@@ -66,6 +67,32 @@ func TestACallIsIncompleteIfTheInstanceThatItHasExcusedIsAtAnAddressThatItAwaits
 
 		if got := call.Overlooked(w.now, w.instances); (got != "") != isExcused {
 			t.Errorf("excused: %t; got %q", isExcused, got)
+		}
+	}
+}
+
+func TestACallerThatHasStalledTrustsNoEndUntilAnotherNodeReplies(t *testing.T) {
+	for name, c := range map[string]struct {
+		since                 time.Duration
+		hasWitness, isExcused bool
+		isDoubted             bool
+	}{
+		"alone with an end": {isExcused: true, isDoubted: true},
+		"a while later":     {isExcused: true, since: 2 * time.Second},
+		"with a witness":    {isExcused: true, hasWitness: true},
+		"without an end":    {},
+	} {
+		w := &cluster{now: epoch}
+		w.happen("members", "a")
+		call := &Call{Table: w.instances(), Started: epoch.Add(c.since)}
+		call.Hear(call.Table.Roster.Self, protocol.Known{Newest: 1}, 0)
+		if c.hasWitness {
+			call.Hear(peer.ID{9}, protocol.Known{Newest: 1}, 0)
+		}
+		call.Count(&Result{Node: peer.ID{8}, Name: "b"}, Judgment{IsExcused: c.isExcused})
+
+		if got := call.Unconfirmed(epoch); (got != "") != c.isDoubted {
+			t.Errorf("%s: got %q", name, got)
 		}
 	}
 }

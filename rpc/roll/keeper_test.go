@@ -269,8 +269,13 @@ func TestAReplyNamesTheNewestMemberThatOthersCanKnowAndAnAbsentInstance(t *testi
 	witness := a.Witness(w.now, a.roster)
 
 	want := protocol.Known{Newest: newer.Entry.ID.Prefix(), NewestAge: 1001, Absent: absent.Entry.ID.Prefix()}
-	if got := witness.Known(w.now); got != want || !witness.IsDue {
+	table := func() *instances.Table { return instances.Compare(w.now, a.roster, &instances.List{}, a.Roll()) }
+	if got := witness.Known(w.now, table); got != want || !witness.IsDue {
 		t.Errorf("got %+v, due: %t; want %+v, and another look", got, witness.IsDue, want)
+	}
+	a.sees(w.sidecar(absent.Entry.Name, absent.Entry.Handlers...))
+	if got := witness.Known(w.now, table); got.Absent != 0 {
+		t.Error("a reply names an instance as absent that has just returned")
 	}
 }
 

@@ -2,18 +2,20 @@ package roll
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // Witness is what a node names in its replies, so that a caller can find out that its view is old.
 type Witness struct {
-	Newest    *protocol.Member // nil: none
-	LearnedAt time.Time        // of Newest
-	Absent    uint32
+	Newest    *protocol.Member   // nil: none
+	LearnedAt time.Time          // of Newest
+	absent    []*protocol.Member // the instances that only the roll has, sorted by name
 	// IsDue means that a newer member will soon be old enough.
 	IsDue bool
 }
@@ -36,11 +38,12 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 			w.Newest, w.LearnedAt = m, at
 		}
 	}
-	for _, l := range k.lines { // any order: the highest one counts
+	for _, l := range k.lines { // any order: they are sorted below
 		if k.isUnshared(l, roster) && !l.isSelf(roster) {
-			w.Absent = max(w.Absent, l.ID.Prefix())
+			w.absent = append(w.absent, l.recalled)
 		}
 	}
+	slices.SortFunc(w.absent, func(a, b *protocol.Member) int { return cmp.Compare(a.Entry.Name, b.Entry.Name) })
 	return w
 }
 
@@ -50,9 +53,14 @@ func (l *line) isSelf(roster *protocol.Roster) bool {
 	return self != nil && self.Entry.Name == l.Name
 }
 
-// Known returns the Witness for a reply.
-func (w *Witness) Known(now time.Time) protocol.Known {
-	known := protocol.Known{Absent: w.Absent}
+// Known returns the Witness for a reply. present returns the newest table, in which an absent instance can be back.
+func (w *Witness) Known(now time.Time, present func() *instances.Table) (known protocol.Known) {
+	if len(w.absent) > 0 {
+		table := present()
+		if at := slices.IndexFunc(w.absent, func(m *protocol.Member) bool { return !isBack(now, table, m) }); at >= 0 {
+			known.Absent = w.absent[at].Entry.ID.Prefix()
+		}
+	}
 	if w.Newest != nil {
 		known.Newest = w.Newest.Entry.ID.Prefix()
 		if age := now.Sub(w.LearnedAt); age < time.Hour {
@@ -60,4 +68,14 @@ func (w *Witness) Known(now time.Time) protocol.Known {
 		}
 	}
 	return known
+}
+
+// isBack reports whether an instance has a living sidecar that each selector of its last one matches.
+func isBack(now time.Time, table *instances.Table, last *protocol.Member) bool {
+	i := table.Named(last.Entry.Name)
+	covers := func(names, old []string) bool {
+		return !slices.ContainsFunc(old, func(name string) bool { return !slices.Contains(names, name) })
+	}
+	return i != nil && i.IsLiving(now) && covers(i.Member.Entry.Handlers, last.Entry.Handlers) &&
+		covers(i.Member.Entry.Groups, last.Entry.Groups)
 }

@@ -11,6 +11,8 @@ const (
 	contactTime = time.Second
 	// peersMax is the number of connections that a sidecar accepts.
 	peersMax = 5
+	// dialsMax is the number of contacts that it dials at once.
+	dialsMax = 3
 	// retryMax is the longest time between two attempts at a silent address: the manual's minute, with some jitter.
 	retryMax = 75 * time.Second
 )
@@ -57,10 +59,21 @@ func (w *world) retryTime(m, to *machine, silentSince time.Time) time.Duration {
 		return retryMax
 	}
 	failedFor := min(time.Since(silentSince), time.Since(m.startedAt))
-	if failedFor == 0 && len(w.slots) <= peersMax+1 { // in a larger crowd, the first contacts can all be full
+	if failedFor == 0 && !w.mayWasteFirstDials(m) {
 		return 0
 	}
 	return min(max(failedFor, time.Second/5)*5/4+time.Second, retryMax)
+}
+
+// mayWasteFirstDials reports whether all contacts that a new sidecar dials at once can be full, or silent.
+func (w *world) mayWasteFirstDials(m *machine) bool {
+	silent := 0
+	for _, ip := range m.contacts {
+		if !slices.ContainsFunc(w.all, func(other *machine) bool { return other.ip == ip && other.reaches(&m.facts) }) {
+			silent++
+		}
+	}
+	return len(w.slots) > peersMax+1 || silent >= dialsMax
 }
 
 // noteMeetings ends the backoff between a caller and the machines that ran its call, because these have connected.

@@ -179,8 +179,8 @@ func (w *world) isMissedFirstHand(c *call, m *machine) bool {
 	return w.isHeardFirstHand(c, m) && c.ended.at.Sub(last) < time.Minute && !w.sometime(last, c.ended.at, isLeaving)
 }
 
-// mayBeStale reports whether the DNS record of a machine can be the remains of an orderly end at its address: the end
-// is recent at the time at, and DNS has not dropped the record before the time read.
+// mayBeStale reports whether the record of a machine can be the remains of an orderly end at its address: the end
+// is recent at the time at, and the list has not dropped the record before the time read.
 func (w *world) mayBeStale(v view, m *machine, at, read time.Time) bool {
 	var last news
 	for id, n := range v {
@@ -189,7 +189,8 @@ func (w *world) mayBeStale(v view, m *machine, at, read time.Time) bool {
 		}
 	}
 	isRecent := last.end == returned && at.Sub(last.at) <= staleTime
-	return w.discovery == byDNS && isRecent && !w.isDropped(m, last.at, read)
+	// A drain is the operator's word that the machine is off for good, whatever the kind of list.
+	return (w.discovery == byDNS || !last.drainedAt.IsZero()) && isRecent && !w.isDropped(m, last.at, read)
 }
 
 // isDropped reports whether the list has had a machine and then lacked it, within a period.
@@ -240,7 +241,8 @@ func (w *world) hasDoubt(c *call) bool {
 		// A new machine gets its static list before the others, so its list has dropped a retired one already.
 		caller := &c.began.machines[c.from]
 		isDropped := m.isRetired && w.source.isStatic() && w.listsAll() && !slices.Contains(caller.contacts, m.ip)
-		if !isAsked && !isDropped && !w.hasSuccessor(v, m) && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
+		isDeleted := w.discovery == byKubernetes && c.ended.machines[m.id].pod == noPod && !c.ended.machines[m.id].isOn
+		if !isAsked && !isDropped && !isDeleted && !w.hasSuccessor(v, m) && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
 			return true
 		}
 	}

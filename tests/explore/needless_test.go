@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 )
@@ -9,9 +10,10 @@ import (
 //
 //   - A publish fails. It must keep its place in the order, so it can neither wait nor be sent again.
 //   - The caller's own sidecar stops during the call. The caller has the results, and `retry` goes on with them.
-//   - A list or Kubernetes still has a machine that has stopped. After a reboot, it can serve before its sidecar starts.
+//   - A list or Kubernetes still has a machine that has stopped. It can boot, and serve before its sidecar does.
 //   - A drained machine still has its application, which only the operator can call idle.
-//   - The caller is alone, and its list lacks it. The same holds for a node with the wrong list.
+//   - The caller is alone, and its list lacks it or names silent machines. They can hide the real cluster.
+//   - A sidecar stops before its application has had the time to connect, so it cannot know whether that goes on.
 
 const (
 	// spareTime is the part of the timeout in which all machines must be ready, for a failure to be needless.
@@ -33,7 +35,7 @@ func (w *world) isNeedless(c *call) bool {
 		f := &at.machines[c.from]
 		return at.isOrderly && slices.Contains(f.serving, c.caller) && f.runs() && !f.isStopping
 	}
-	if w.has(withTopic) || !isCalling(c.began) || !w.always(c.began.at, deadline, isCalling) || w.isUnlistedAlone(c) {
+	if w.has(withTopic) || !isCalling(c.began) || !w.always(c.began.at, deadline, isCalling) || w.isLonely(c) {
 		return false
 	}
 	return !slices.ContainsFunc(w.all[:len(c.ended.machines)], func(m *machine) bool { return !w.isFine(c, m) })
@@ -57,11 +59,20 @@ func (w *world) isFine(c *call, m *machine) bool {
 		!w.sometime(c.began.at, c.ended.at, refuses)
 }
 
-// isUnlistedAlone reports whether the caller has no fellow, and its list may lack it.
-func (w *world) isUnlistedAlone(c *call) bool {
-	isFellow := func(f facts) bool { return f.id != c.from && f.runs() }
-	isListed := w.always(c.began.at.Add(-w.listTime()), c.began.at, w.lists(c, w.all[c.from]))
-	return w.usesDNS() && !isListed && !slices.ContainsFunc(c.began.machines, isFellow)
+// isLonely reports whether no other machine has run a call, and the caller's list lacks it or has others.
+func (w *world) isLonely(c *call) bool {
+	isFellow := func(m *machine) bool { return m.id != c.from && m.runsOf(c) > 0 }
+	listsOnlyCaller := func(at *moment) bool {
+		return c.from < len(at.machines) && slices.Equal(at.machines[c.from].contacts, []netip.Addr{w.all[c.from].ip})
+	}
+	return !slices.ContainsFunc(w.all, isFellow) && !slices.ContainsFunc(c.ended.machines, w.isKnownFellow(c)) &&
+		!w.always(c.began.at.Add(-w.listTime()), c.ended.at, listsOnlyCaller)
+}
+
+// isKnownFellow returns whether a machine has a sidecar that the caller's present one has heard from.
+func (w *world) isKnownFellow(c *call) func(facts) bool {
+	caller := &c.ended.machines[c.from]
+	return func(f facts) bool { return f.id != c.from && f.runs() && caller.heard[f.id].at.After(caller.startedAt) }
 }
 
 func (f *facts) isUp() bool { return f.runs() && !f.isStopping && !f.isDrained && len(f.serving) > 0 }
@@ -92,6 +103,7 @@ func (w *world) isGone(at *moment, m *machine, c *call, isListed bool) bool {
 	case !isHeard:
 		return !isListed || isReused
 	default:
-		return (n.end != "" && !n.isHasty) || w.hasSuccessor(v, m)
+		isWitnessed := n.at.Sub(f.startedAt) >= reconnectTime+contactTime
+		return (n.end != "" && !n.isHasty && isWitnessed) || w.hasSuccessor(v, m)
 	}
 }

@@ -14,9 +14,12 @@ import (
 )
 
 // withRoutes runs a test on two nodes with a route for the method work. Only node-1 has its application.
-func withRoutes(t *testing.T, keys string, test func(t *testing.T, w world, start func() (stop func()), runs *atomic.Int32)) {
+func withRoutes(
+	t *testing.T, keys string, test func(t *testing.T, w world, start func() (stop func()), runs *atomic.Int32),
+) {
 	o := twoContacts(true)
-	o.Config += "\nforward: [{method: work, url: 'http://127.0.0.1:8080/'" + keys + "}, {method: flush, url: 'http://127.0.0.1:8080/flush'}]"
+	o.Config += "\nforward: [{method: work, url: 'http://127.0.0.1:8080/'" + keys + "}," +
+		" {method: flush, url: 'http://127.0.0.1:8080/flush'}]"
 	inCluster(t, o, func(t *testing.T, w world) {
 		var runs atomic.Int32
 		w.Node(1).ServeHTTP(8080, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -34,7 +37,9 @@ func (w world) later(d time.Duration, do func()) {
 }
 
 func TestAMulticallWaitsForTheApplicationOfARouteAndRunsOnce(t *testing.T) {
-	for _, flags := range []string{"", " --stream", " --batch 1", " --min-replies 2", " --require serving", " --node node-2"} {
+	for _, flags := range []string{
+		"", " --stream", " --batch 1", " --min-replies 2", " --require serving", " --node node-2",
+	} {
 		withRoutes(t, "", func(t *testing.T, w world, start func() func(), runs *atomic.Int32) {
 			w.later(2*time.Second, func() { start() })
 
@@ -111,7 +116,10 @@ func TestACallThatIsAskedAgainEndsWhenItsCallerCancelsIt(t *testing.T) {
 }
 
 func TestCallsThatWaitForACrashedApplicationLeaveRoomForOthers(t *testing.T) {
-	crashes := map[string]func(w world){"work": func(world) {}, nodetest.EchoMethod: func(w world) { w.Node(2).App().Kill() }}
+	crashes := map[string]func(w world){
+		"work":              func(world) {},
+		nodetest.EchoMethod: func(w world) { w.Node(2).App().Kill() },
+	}
 	for method, crash := range crashes {
 		withRoutes(t, "", func(t *testing.T, w world, _ func() func(), _ *atomic.Int32) {
 			crash(w)

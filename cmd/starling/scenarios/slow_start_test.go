@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -65,6 +66,17 @@ func TestASlowStartIsExcusedAndRunsItsRecoveryOnceBeforeItServes(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestACallWaitsForTheFirstWorkerOfAPortThatHasJustOpened(t *testing.T) {
+	whileStarting(t, client.HandlerOptions{}, func(_ *testing.T, w world, slow *reloader) {
+		openPort(w.Node(2))
+		var call sync.WaitGroup
+		call.Go(func() { w.wantRun("multicall reload", true, "2 of 2 replied") })
+		w.Sleep(spread)
+		slow.start(w, w.Node(2), client.HandlerOptions{})
+		call.Wait()
+	})
 }
 
 func TestAFailedRecoveryDoesNotFailTheStart(t *testing.T) {
