@@ -1,12 +1,14 @@
 package rpc
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/deadline"
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // absences has the times at which methods lost their last application, so that callers can wait for one that restarts,
@@ -16,6 +18,8 @@ type absences struct {
 	last     time.Time            // of any method
 	// registeredAt is when an application last added a method.
 	registeredAt time.Time
+	// listenedAt is when refuseAfterLookLocked last found the port of a route open.
+	listenedAt time.Time
 }
 
 // noteAbsencesLocked takes the old and the new methods of an application.
@@ -50,4 +54,31 @@ func (s *Service) awayForLocked(method string) time.Duration {
 		return 0
 	}
 	return max(time.Since(since), time.Millisecond)
+}
+
+// refuseAfterLookLocked takes the refusal of a drained node whose methods are all routes, and reports whether it did.
+//
+// A drained instance counts until its application has gone. A route stays registered after that, and gets no more
+// requests that would show its closed port. So the node connects to it, at most once a second while it is open.
+func (s *Service) refuseAfterLookLocked(id protocol.CallID, refusal protocol.Result) bool {
+	isConnected := func(a *App) bool { return !a.own && len(a.registered.methods) > 0 }
+	if s.cfg.Listens == nil || len(s.methods) == 0 || slices.ContainsFunc(s.apps, isConnected) ||
+		time.Since(s.absences.listenedAt) < restart.RetryMax {
+		return false
+	}
+	methods := sortedKeys(s.methods)
+	s.cfg.Panics.Go(&s.waiting, func() {
+		listens := s.cfg.Listens(context.Background(), methods) // it has a timeout
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.explainResultLocked(&refusal, instances.NoLook)
+		if listens {
+			s.absences.listenedAt = time.Now()
+		} else {
+			refusal.Condition.App = protocol.AppGone
+			refusal.Reason += protocol.WordsExited
+		}
+		s.submitResultLocked(id, refusal)
+	})
+	return true
 }

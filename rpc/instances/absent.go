@@ -36,7 +36,7 @@ func (t *Table) MayServe(now time.Time, name string) bool {
 	if i == nil {
 		return !t.Roll.HasEnded(name)
 	}
-	return i.Member == nil || i.mayServe(now)
+	return i.Member == nil || i.mayServe(now) || i.hasLivingLater()
 }
 
 func (i *Instance) mayServe(now time.Time) bool {

@@ -69,6 +69,11 @@ func (t *Table) fold() {
 			i.later = append(i.later, m)
 			t.successors = append(t.successors, i)
 		}
+		if i := t.byName[m.Entry.Name]; m.Doubtful && m.Entry.Started < i.Member.Entry.Started && !i.condition().IsReached() {
+			i.rumored = append(i.rumored, m)
+			i.arrivedAt = t.arrivalOf(i.Member)
+			t.successors = append(t.successors, i)
+		}
 		if m.Doubtful || (m.Unique && m.TakesPart()) {
 			continue
 		}
@@ -146,11 +151,16 @@ func (i *Instance) leavesApplication() bool {
 //
 // A node that was alone can also pass on a dead sidecar as alive. That one then stands for its name for some seconds,
 // although the next one already serves. So the methods of later sidecars count too.
+//
+// Two sidecars crash and restart together. Each learns of the other's predecessor only from a third node, and doubts
+// that it has existed. That doubt must not hide an application that is reconnecting.
 func (i *Instance) inherits(now time.Time, s *Selector) bool {
+	matches := func(m *protocol.Member) bool { return s.Match(m.Entry) }
 	switch {
 	case !s.Predecessors || s.Match(i.Member.Entry):
 		return false
-	case slices.ContainsFunc(i.later, func(m *protocol.Member) bool { return s.Match(m.Entry) }):
+	case slices.ContainsFunc(i.later, matches),
+		now.Sub(i.arrivedAt) < restart.Reconnect && slices.ContainsFunc(i.rumored, matches):
 		return true
 	case i.predecessor == nil || (i.witness() == i.Member && !i.isReconnecting(now)):
 		return false
@@ -160,6 +170,10 @@ func (i *Instance) inherits(now time.Time, s *Selector) bool {
 	both.Groups = slices.Concat(both.Groups, i.predecessor.Entry.Groups)
 	return s.Match(&both)
 }
+
+// hasLivingLater reports whether a dead sidecar still stands for the name, while the next one runs. That lasts until
+// the new one has found the old one silent.
+func (i *Instance) hasLivingLater() bool { return slices.ContainsFunc(i.later, (*protocol.Member).TakesPart) }
 
 // isReconnecting reports whether the sidecar has just joined, and applications of its predecessor may be on their way.
 func (i *Instance) isReconnecting(now time.Time) bool {

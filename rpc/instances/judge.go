@@ -68,6 +68,9 @@ func (t *Table) survivorOf(f *Failure, began *Table) string {
 			return i.Name
 		}
 	}
+	if present := t.byName[i.Name]; present != nil && present.hasLivingLater() && !i.isProcess {
+		return i.Name
+	}
 	if next := t.TakenOver(i); next != nil {
 		if began.Named(next.Name) == nil {
 			return next.Name

@@ -108,3 +108,19 @@ func (t *Table) noteRetired(now time.Time) {
 // Retired returns the members that were down or had left when their contacts were removed. The caller must not change
 // the list.
 func (t *Table) Retired() []*protocol.Member { return t.retired }
+
+// Presumed returns the instance of the sidecar whose ID has a prefix if this node takes it for dropped without having
+// seen that, or else nil.
+//
+// An operator gives a new machine its static list first. Its sidecar crashes, and another one restarts with the old
+// list. Only the nodes that have run all the time know that their lists have never had the machine.
+func (t *Table) Presumed(prefix uint32) *Instance {
+	m := t.Find(prefix)
+	if m == nil {
+		return nil
+	}
+	if i := t.byName[m.Entry.Name]; i.Member == m && i.isWithdrawn && i.Record == nil && !i.isRetired {
+		return i
+	}
+	return nil
+}

@@ -23,7 +23,8 @@ type unknowns struct {
 	named    []uint32 // by replies
 	answered []uint32 // they have results all the same, because the overlay knew them a moment before the table
 
-	hasWitness bool // another node has named its newest member
+	disputed   *instances.Instance // it seems to have been dropped, but a reply has named it as absent
+	hasWitness bool                // another node has named its newest member
 
 	// See noteMoved.
 	moved   []*protocol.Member
@@ -43,6 +44,9 @@ func (c *Call) Hear(node peer.ID, k protocol.Known, elapsed time.Duration) {
 		c.unknown.add(c.Table, k.Newest)
 	}
 	c.unknown.add(c.Table, k.Absent)
+	if k.Absent != 0 && c.unknown.disputed == nil {
+		c.unknown.disputed = c.Table.Presumed(k.Absent)
+	}
 }
 
 func (u *unknowns) add(table *instances.Table, prefix uint32) {
@@ -87,6 +91,9 @@ func (c *Call) Unconfirmed(resumedAt time.Time) string {
 // Overlooked returns why a call that has all its results may have missed an instance that other nodes know, or an empty
 // string. present returns the newest table.
 func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string {
+	if i := c.unknown.disputed; i != nil && c.Table.Matcher(now, &c.Selector)(i) {
+		return "a node that replied has no evidence that " + i.Name + " has ended; run `starling status` there"
+	}
 	for _, m := range c.unknown.moved {
 		isExcusedBefore := func(old *protocol.Member) bool {
 			return old.Entry.ID != m.Entry.ID && slices.Contains(c.unknown.excused, old.Entry.ID)

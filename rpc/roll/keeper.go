@@ -27,6 +27,7 @@ type Keeper struct {
 	lines      map[string]*line // by name
 	changes    uint64           // see Changes
 	roll       *instances.Roll  // nil if it must be made again
+	savedIDs   []uint32         // the prefixes of the saved lines, which a neighbor can still name after their successors have come
 	sawSamples bool             // see instances.Roll
 	isList     bool             // a complete list is the roll
 
@@ -54,6 +55,7 @@ func New(now time.Time, predecessor string, saved []Line, savedAt time.Time) *Ke
 	k := &Keeper{started: now, predecessor: predecessor, lines: map[string]*line{}, gossip: newGossip()}
 	for _, l := range saved {
 		k.sawSamples = k.sawSamples || l.SeesSamples
+		k.savedIDs = append(k.savedIDs, l.ID.Prefix())
 		if l.Since.IsZero() { // it may restart too, so calls wait for it as if it had just left
 			l.Since, l.SeenAt = now, savedAt
 		}
@@ -113,6 +115,9 @@ func (k *Keeper) Roll() *instances.Roll {
 			continue
 		}
 		k.roll.Knows[l.ID.Prefix()] = true
+	}
+	for _, prefix := range k.savedIDs {
+		k.roll.Knows[prefix] = true
 	}
 	if len(k.roll.Knows) == 0 && !k.sawSamples {
 		k.roll = instances.NoRoll

@@ -27,6 +27,9 @@ func (k *Keeper) Observe(s *Situation) {
 	if k.sawSamples && s.Now.Sub(k.started) >= restart.ExpectedBack { // by now, the node has seen for itself
 		k.sawSamples, k.roll = false, nil
 	}
+	if k.savedIDs != nil && s.Now.Sub(k.started) >= restart.Arrival {
+		k.savedIDs, k.roll = nil, nil
+	}
 	standings := slices.Collect(s.Table.Standings(s.Now))
 	// A sidecar that no application has reached depends on its predecessor. So does any other in its first seconds,
 	// because more applications may reconnect.
@@ -64,7 +67,7 @@ func (k *Keeper) follow(s *Situation, st instances.Standing, isNeeded bool) {
 	hasEnded := st.HasEnded && !isNeeded
 	isLeftToList := k.isList && (st.IsListed || protocol.ConditionOf(m).WasListed)
 	switch {
-	case isLeftToList && (hasEnded || (!m.TakesPart() && s.Now.Sub(m.Since) >= restart.Arrival)):
+	case isLeftToList && (hasEnded || (st.IsListed && !m.TakesPart() && s.Now.Sub(m.Since) >= restart.Arrival)):
 		if old != nil {
 			k.remove(old.Name)
 		}

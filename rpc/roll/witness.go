@@ -15,7 +15,7 @@ import (
 type Witness struct {
 	Newest    *protocol.Member   // nil: none
 	LearnedAt time.Time          // of Newest
-	absent    []*protocol.Member // the instances that only the roll has, sorted by name
+	absent    []*protocol.Member // the instances that a caller may not count, sorted by name
 	// IsDue means that a newer member will soon be old enough.
 	IsDue bool
 }
@@ -39,7 +39,9 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 		}
 	}
 	for _, l := range k.lines { // any order: they are sorted below
-		if k.isUnshared(l, roster) && !l.isSelf(roster) {
+		// Only its own list has had it so far, so another node could take it for dropped.
+		isDisputed := k.isList && l.recalled != nil && l.last != nil && !l.IsListed
+		if (isDisputed || k.isUnshared(l, roster)) && !l.isSelf(roster) {
 			w.absent = append(w.absent, l.recalled)
 		}
 	}

@@ -34,6 +34,9 @@ func (w *world) contactOf(a, b *machine) *contact {
 	isOpen := a.reaches(&b.facts) && (c.isOpen || w.hasAddress(a, b) || w.hasAddress(b, a))
 	if isOpen != c.isOpen {
 		wait := contactTime + min(w.retryTime(a, b, c.since), w.retryTime(b, a, c.since))
+		if a.isStopping || b.isStopping { // a sidecar that stops lets no other one join
+			wait += retryMax
+		}
 		*c = contact{since: time.Now(), isOpen: isOpen, settlesAt: time.Now().Add(wait)}
 		if isOpen {
 			w.after(wait, func() { w.record() })

@@ -104,6 +104,8 @@ func (w *world) excuse(c *call, m *machine) kind {
 		return dropped
 	case w.isConnected(c, m):
 		return ""
+	case w.looksDropped(c, m):
+		return dropped
 	case w.has(requireServing) && w.mayLookIdle(c, m):
 		return returned
 	case !before.hasServed && !w.isMissedFirstHand(c, m):
@@ -191,6 +193,17 @@ func (w *world) mayBeStale(v view, m *machine, at, read time.Time) bool {
 	isRecent := last.end == returned && at.Sub(last.at) <= staleTime
 	// A drain is the operator's word that the machine is off for good, whatever the kind of list.
 	return (w.discovery == byDNS || !last.drainedAt.IsZero()) && isRecent && !w.isDropped(m, last.at, read)
+}
+
+// looksDropped reports whether DNS lacks a machine that it has had, and the caller has no reason to doubt that: its
+// sidecar has started since, or the results have been whole until a moment ago.
+func (w *world) looksDropped(c *call, m *machine) bool {
+	lately := c.began.at.Add(-staleTime)
+	if w.discovery == bySamples {
+		wasWhole := w.sometime(lately, c.began.at, func(at *moment) bool { return len(at.records) <= sampleSize })
+		return wasWhole && w.sometime(lately, c.ended.at, func(at *moment) bool { return !w.lists(c, m)(at) })
+	}
+	return w.discovery == byDNS && !w.isHeardFirstHand(c, m) && w.isDropped(m, lately, c.ended.at)
 }
 
 // isDropped reports whether the list has had a machine and then lacked it, within a period.

@@ -46,7 +46,10 @@ func (w *world) isFine(c *call, m *machine) bool {
 	deadline := c.began.at.Add(timeout)
 	exists := func(at *moment) bool { return m.id < len(at.machines) }
 	isListed := w.sometime(c.began.at.Add(-w.listTime()), deadline, func(at *moment) bool {
-		return w.lists(c, m)(at) || (exists(at) && at.machines[m.id].pod == podUnready)
+		// A node that waits for a machine on its own list can keep a newcomer from joining.
+		isAwaited := func(f facts) bool { return c.err != nil && f.runs() && slices.Contains(f.contacts, m.ip) }
+		return w.lists(c, m)(at) || slices.ContainsFunc(at.machines, isAwaited) ||
+			(exists(at) && at.machines[m.id].pod == podUnready)
 	})
 	isReady := func(at *moment) bool { return exists(at) && w.isReady(at, m, c.from) }
 	isGone := func(at *moment) bool { return !exists(at) || w.isGone(at, m, c, isListed) }
@@ -54,9 +57,10 @@ func (w *world) isFine(c *call, m *machine) bool {
 	refuses := func(at *moment) bool {
 		return exists(at) && at.machines[m.id].isDrained && len(at.machines[m.id].serving) > 0
 	}
+	lastHandler := c.began.at.Add(-2 * handlerTime) // an application that stops keeps its port until then
 	early, late := c.began.at.Add(-restartTime), deadline.Add(-spareTime)
 	return (w.always(late, deadline, isReady) || w.always(late, deadline, isGone)) && w.always(early, early, wasFine) &&
-		!w.sometime(c.began.at, c.ended.at, refuses)
+		!w.sometime(lastHandler, c.ended.at, refuses)
 }
 
 // isLonely reports whether no other machine has run a call, and the caller's list lacks it or has others.

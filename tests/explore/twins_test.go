@@ -53,6 +53,10 @@ var allTwins = []twins{
 		"a machine boots after DNS has dropped it", dropped, "dns agent 3 1 0s seldom",
 		"power-off 2 1m20s, cut 2 0s, boot 2 2s", "power-off 2 1m22s",
 	},
+	{
+		"a forgotten machine writes", staleByLimit, "seeds agent 3 1 0s seldom select-serving cache",
+		"side-kill 2 6s, forget 2 40s", "side-kill 2 0s, app-kill 2 6s, forget 2 40s",
+	},
 	{"a machine joins", joining, "seeds agent 3 1 0s seldom", "add new 100us", ""},
 	{
 		"a cut ends between two attempts to connect", joining, "seeds agent 3 1 0s often",

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,6 +37,16 @@ func TestTheIdleHalfOfABlueGreenDeploymentIsExcusedOnlyForCallsThatRequireServin
 
 		w.must(w.Node(2), "drain")
 		w.wantRun("multicall demo.echo", true)
+	})
+}
+
+func TestADrainedRouteCountsOnlyWhileItsPortIsOpen(t *testing.T) {
+	withRoutes(t, "", func(_ *testing.T, w world, start func() func(), _ *atomic.Int32) {
+		w.wantRun("multicall work", false, "starling drain")
+		w.must(w.Node(2), "drain")
+		w.wantRun("multicall work", true, "does not count")
+		start()
+		w.wantRun("multicall work", false, "rejected")
 	})
 }
 
