@@ -21,6 +21,8 @@ const pauseMax = 500 * time.Millisecond
 type refusal struct {
 	askAt time.Time
 	wait  api.WaitReason
+	// wasGone means that the sidecar has not refused the request itself, so it may have ended before the call began.
+	wasGone bool
 }
 
 // MayAskAgain reports whether the driver must pass results with `executed: no` to ShouldAskAgain.
@@ -88,7 +90,7 @@ func (m *Machine) AskAgain(s *Situation, c *Call, r *Result, replied int) {
 	if askAt.After(c.lastAsk()) {
 		askAt = c.lastAsk()
 	}
-	p.refused[r.Name] = refusal{askAt, wait}
+	p.refused[r.Name] = refusal{askAt: askAt, wait: wait, wasGone: r.AwayFor == 0 && r.Code == ""}
 	delete(p.answered, r.Name)
 	// The overlay calls a new member a moment before the table has it.
 	i := cmp.Or(s.Table.Named(r.Name), &instances.Instance{Name: r.Name, Member: r.Sidecar})

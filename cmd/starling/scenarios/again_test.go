@@ -3,6 +3,7 @@ package scenarios
 import (
 	"context"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -97,6 +98,38 @@ func TestAMulticallBetweenTheStopsOfAnApplicationAndItsSidecarWaitsForBoth(t *te
 		connectApp(n)
 		call.Wait()
 	})
+}
+
+// When the caller resumes, the news of both sidecars races with the start of the call. Only some orders are dangerous.
+func TestAStalledCallerDoesNotAskTheNextSidecarAtAnAddressTwice(t *testing.T) {
+	const config = "discovery: {sources: [{kind: static, contacts: [10.0.0.1, 10.0.0.2, 10.0.0.3], complete: true}]}"
+	for range 16 {
+		inCluster(t, nodetest.Options{Nodes: 3, Config: config}, func(t *testing.T, w world) {
+			for _, n := range w.Nodes() {
+				n.App().Serve("job", nodetest.Echo)
+			}
+			w.Sleep(15 * time.Second)
+			w.Node(1).Pause()
+			var call sync.WaitGroup
+			call.Go(func() { _, _ = w.Node(1).Client().Multicall(w.Context(), "job", client.Text("")) })
+			w.Node(2).Stop()
+			next := w.AddAt("next", netip.MustParseAddrPort(w.Node(2).Address()).Addr())
+			next.Start()
+			var runs atomic.Int32
+			next.Connect(client.Options{}).Serve("job", func(context.Context, *client.Request) (client.Payload, error) {
+				runs.Add(1)
+				return client.Payload{}, nil
+			})
+			w.Sleep(time.Second)
+
+			w.Node(1).Resume()
+
+			call.Wait()
+			if runs.Load() > 1 {
+				t.Errorf("the job has run %d times", runs.Load())
+			}
+		})
+	}
 }
 
 func TestACallThatIsAskedAgainEndsWhenItsCallerCancelsIt(t *testing.T) {
