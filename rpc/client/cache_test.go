@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -230,17 +231,21 @@ func TestTooManyInvalidationsWithoutASidecarBecomeOneClear(t *testing.T) {
 	})
 }
 
+func confirmSubscription(f *starlingv1.ClientFrame) []*starlingv1.ServerFrame {
+	if f.GetSubscribe() == nil {
+		return nil
+	}
+	done := &starlingv1.Registered{Id: f.GetSubscribe().GetId()}
+	return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Registered{Registered: done}}}
+}
+
 // leaselessCache returns a cache whose sidecar sends no lease, like that of the previous release.
 func leaselessCache[V any](
 	t *testing.T, o client.CacheOptions, load func(context.Context, string) (V, error),
 ) *client.Cache[V] {
 	t.Helper()
 	answer := func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
-		if f.GetSubscribe() == nil {
-			return nil
-		}
-		done := &starlingv1.Registered{Id: f.GetSubscribe().GetId()}
-		return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Registered{Registered: done}}}
+		return confirmSubscription(f)
 	}
 	c := dialFakeWith(t, client.Options{Log: slog.New(slog.DiscardHandler)}, answer)
 	cache, err := c.Cache(t.Context(), "prices", load, o)
@@ -332,6 +337,31 @@ func TestAHitAllocatesNothing(t *testing.T) {
 		cache := leaselessCache(t, client.CacheOptions{}, loadTime)
 		if n := testing.AllocsPerRun(100, func() { _, _ = cache.Get(t.Context(), "a") }); n > 0 {
 			t.Errorf("%v allocations", n)
+		}
+	})
+}
+
+func TestAnInvalidationIsSentAgainIfTheSidecarHasNoMemoryForIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var attempts atomic.Int32
+		answer := func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
+			if f.GetStart() == nil {
+				return confirmSubscription(f)
+			}
+			done := &starlingv1.CallDone{Id: f.GetStart().GetId()}
+			if attempts.Add(1) == 1 {
+				done.Result = &starlingv1.CallDone_Failure{Failure: &starlingv1.Failure{Reason: "OVERLOADED"}}
+			}
+			return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Done{Done: done}}}
+		}
+		c := dialFakeWith(t, client.Options{Log: slog.New(slog.DiscardHandler)}, answer)
+		cache, err := c.Cache(t.Context(), "prices", loadTime, client.CacheOptions{})
+		succeeds(t, err)
+
+		cache.Invalidate("apple")
+
+		if err := c.Flush(t.Context()); err != nil || attempts.Load() != 2 {
+			t.Errorf("after %d attempts, Flush has returned %v", attempts.Load(), err)
 		}
 	})
 }
