@@ -11,17 +11,23 @@ const optionalRecoveries = 2 * time.Second
 
 // recovering follows whether the application has recoveries to run. The zero value has none.
 type recovering struct {
-	ended atomic.Pointer[chan struct{}] // nil while none runs
+	running atomic.Pointer[recoveries] // nil while none runs
+}
+
+// recoveries is a series of recoveries without a pause.
+type recoveries struct {
+	began time.Time
+	ended chan struct{}
 }
 
 // set is only called by the goroutine that reads the session.
 func (r *recovering) set(isActive bool) {
-	var next *chan struct{}
+	var next *recoveries
 	if isActive {
-		next = new(make(chan struct{}))
+		next = &recoveries{began: time.Now(), ended: make(chan struct{})}
 	}
-	if ended := r.ended.Swap(next); ended != nil {
-		close(*ended)
+	if last := r.running.Swap(next); last != nil {
+		close(last.ended)
 	}
 }
 
@@ -31,19 +37,19 @@ func (c *Client) awaitRecoveries(ctx context.Context) {
 	c.mu.Lock()
 	s := c.session
 	c.mu.Unlock()
-	if s == nil {
+	if s == nil || ctx.Value(workKey{}) != nil { // a recovery that registers a handler would wait for itself
 		return
 	}
-	ended := s.recovering.ended.Load()
-	if ended == nil {
+	running := s.recovering.running.Load()
+	if running == nil {
 		return
 	}
 	var limit <-chan time.Time
 	if c.opts.Optional {
-		limit = time.After(optionalRecoveries)
+		limit = time.After(optionalRecoveries - time.Since(running.began)) // for all registrations together
 	}
 	select {
-	case <-*ended:
+	case <-running.ended:
 	case <-limit:
 	case <-ctx.Done():
 	case <-s.ctx.Done():

@@ -138,3 +138,20 @@ def test_a_reply_that_json_cannot_encode_is_logged(
 def test_a_call_does_not_wait_for_an_app_that_does_not_run(run: Run) -> None:
     with pytest.raises(Error, match="NOT_RUNNING"):
         run(App().call("m", node="node-1", timeout=float("inf")))
+
+
+def test_registered_waits_for_the_recovery_of_a_late_handler(run: Run, path: str) -> None:
+    reloads = []
+
+    async def reload(_: Request) -> None:
+        await asyncio.sleep(0.1)
+        reloads.append(1)
+
+    async def test() -> None:
+        async with App(socket=path) as app:
+            assert (await app.call("reload", node="node-1")).verdict == "no_handler"
+            app.handle("reload", recover="reload")(reload)
+            await app.registered(timeout=PATIENCE)
+            assert reloads == [1]
+
+    run(test())

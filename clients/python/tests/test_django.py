@@ -114,6 +114,20 @@ def test_a_command_calls_at_once_and_serves_only_if_it_asks(programs: Programs) 
     assert "gets no requests for mysite.pid" in warning
 
 
+def test_a_worker_that_has_made_a_call_serves_only_after_its_recovery(programs: Programs) -> None:
+    worker = programs.code("""
+        import time
+        from mysite.mesh import mesh
+
+        reloads = []
+        mesh.handle("reload", recover="reload")(lambda _: reloads.append(time.sleep(0.1)))
+        print(mesh.call("reload", node="node-1").verdict)
+        mesh.serve()
+        print(len(reloads))
+    """)
+    assert (worker.wait(), worker.output) == (0, "no_handler\n1\n")
+
+
 def test_a_command_without_calls_needs_no_sidecar(programs: Programs) -> None:
     programs.path = "missing"
     command = programs.python("-m", "django", "check")

@@ -153,3 +153,56 @@ func TestOnlyAPodThatHasNotBeenReadyIsExcusedWhileItStarts(t *testing.T) {
 		k.wantRun("multicall reload", false, "no_handler")
 	})
 }
+
+func TestARequestThatHasWaitedForTheFirstWorkerCausesNoRecovery(t *testing.T) {
+	withPort(t, func(t *testing.T, w world, n *nodetest.Node) {
+		loadReloader().start(w, w.Node(1), client.HandlerOptions{})
+		openPort(n)
+		worker := loadReloader()
+		var call sync.WaitGroup
+		call.Go(func() { w.wantRun("multicall reload", true, "2 of 2 replied") })
+		w.Sleep(spread / 10)
+		worker.start(w, n, client.HandlerOptions{})
+		call.Wait()
+		w.Sleep(time.Minute)
+		if got := worker.reloads.Load(); got != 1 {
+			t.Errorf("one call has caused %d reloads", got)
+		}
+	})
+}
+
+func TestARecoveryThatRegistersAHandlerDoesNotWaitForItself(t *testing.T) {
+	whileStarting(t, client.HandlerOptions{}, func(t *testing.T, w world, slow *reloader) {
+		w.wantRun("multicall reload", true)
+		app := w.Node(2).ConnectStartedAt(slow.loadedAt, client.Options{})
+		began := time.Now()
+
+		app.Serve("reload", func(ctx context.Context, _ *client.Request) (client.Payload, error) {
+			return client.Payload{}, app.Handle(ctx, "plugin", nodetest.Echo)
+		})
+
+		if took := time.Since(began); took > spread {
+			t.Errorf("the start took %v", took)
+		}
+	})
+}
+
+func TestAnOptionalSidecarDelaysAllRegistrationsTogetherByTwoSeconds(t *testing.T) {
+	whileStarting(t, client.HandlerOptions{}, func(t *testing.T, w world, slow *reloader) {
+		w.wantRun("multicall reload", true)
+		app := w.Node(2).ConnectStartedAt(slow.loadedAt, client.Options{Optional: true})
+		hang := func(ctx context.Context, _ *client.Request) (client.Payload, error) {
+			<-ctx.Done()
+			return client.Payload{}, ctx.Err()
+		}
+		began := time.Now()
+
+		for _, method := range []string{"reload", "count", "purge"} {
+			app.Serve(method, hang)
+		}
+
+		if took := time.Since(began); took < 2*time.Second || took > 2*time.Second+spread/10 {
+			t.Errorf("the start took %v", took)
+		}
+	})
+}
