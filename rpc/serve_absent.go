@@ -56,19 +56,17 @@ func (s *Service) awayForLocked(method string) time.Duration {
 	return max(time.Since(since), time.Millisecond)
 }
 
-// refuseAfterLookLocked takes the refusal of a drained node whose methods are all routes, and reports whether it did.
+// refuseAfterLookLocked takes the refusal of a drained node for a method that only a route serves, and reports whether it did.
 //
 // A drained instance counts until its application has gone. A route stays registered after that, and gets no more
 // requests that would show its closed port. So the node connects to it, at most once a second while it is open.
-func (s *Service) refuseAfterLookLocked(id protocol.CallID, refusal protocol.Result) bool {
-	isConnected := func(a *App) bool { return !a.own && len(a.registered.methods) > 0 }
-	if s.cfg.Listens == nil || len(s.methods) == 0 || slices.ContainsFunc(s.apps, isConnected) ||
-		time.Since(s.absences.listenedAt) < restart.RetryMax {
+func (s *Service) refuseAfterLookLocked(id protocol.CallID, method string, refusal protocol.Result) bool {
+	isRoute := len(s.methods[method]) == 1 && s.methods[method][0].own
+	if !isRoute || s.cfg.Listens == nil || time.Since(s.absences.listenedAt) < restart.RetryMax {
 		return false
 	}
-	methods := sortedKeys(s.methods)
 	s.cfg.Panics.Go(&s.waiting, func() {
-		listens := s.cfg.Listens(context.Background(), methods) // it has a timeout
+		listens := s.cfg.Listens(context.Background(), []string{method}) // it has a timeout
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.explainResultLocked(&refusal, instances.NoLook)

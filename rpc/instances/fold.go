@@ -173,7 +173,9 @@ func (i *Instance) inherits(now time.Time, s *Selector) bool {
 
 // hasLivingLater reports whether a dead sidecar still stands for the name, while the next one runs. That lasts until
 // the new one has found the old one silent.
-func (i *Instance) hasLivingLater() bool { return slices.ContainsFunc(i.later, (*protocol.Member).TakesPart) }
+func (i *Instance) hasLivingLater() bool {
+	return slices.ContainsFunc(i.later, (*protocol.Member).TakesPart)
+}
 
 // isReconnecting reports whether the sidecar has just joined, and applications of its predecessor may be on their way.
 func (i *Instance) isReconnecting(now time.Time) bool {

@@ -37,7 +37,7 @@ func (t *Table) Judge(now time.Time, r Require, f Failure, began *Table) Ruling 
 	row := decide(known)
 	ruling := Ruling{State: row.state, IsExcused: !row.counts.has(r)}
 	if !ruling.IsExcused {
-		ruling.Remedy = t.remedyOf(known, &f, r)
+		ruling.Remedy = t.remedyOf(now, known, &f, r)
 	} else if row.state == Terminating && f.After.Member != nil {
 		ruling.LeftOut = t.survivorOf(&f, began)
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/internal/base/human"
 	"github.com/starlingmesh/starling/overlay/protocol"
@@ -18,13 +19,14 @@ const (
 	remedyFleet  = "in a fleet whose machines come and go, set forget_after"
 	remedySelect = "if only some nodes offer the method, select them with --serving or the option serving"
 	remedyStart  = "if it starts slowly, raise the timeout, or set require: serving (--require serving)"
+	remedyPort   = "if it starts slowly, raise the timeout; require: serving excuses it only while application.port is closed"
 	remedyExcuse = "to excuse instances that start or stop, set require: serving (--require serving)"
 	// RemedyDrain is for a sidecar that runs without an application.
 	RemedyDrain = "if it is a one-off job or an idle machine, run `starling drain` there"
 )
 
 // remedyOf returns what helps against a failure that counts, or an empty string.
-func (t *Table) remedyOf(known facts, f *Failure, r Require) string {
+func (t *Table) remedyOf(now time.Time, known facts, f *Failure, r Require) string {
 	var remedies []string
 	add := func(fits bool, remedy string) {
 		if fits {
@@ -37,14 +39,17 @@ func (t *Table) remedyOf(known facts, f *Failure, r Require) string {
 	isExcusable := r != RequireServing && !decide(known).counts.has(RequireServing)
 	mayStart := lacksApp && known&idle == 0 && f.AwayFor < StartMax
 	isDown := known&noSidecar != 0 && f.After.status() == down
+	isUnlisted := known&(listed|ready) == 0
 
-	add(mayStart && r != RequireServing, remedyStart)
+	add(mayStart && isExcusable, remedyStart)
+	add(mayStart && !isExcusable, remedyPort)
 	add(isExcusable && !mayStart, remedyExcuse)
 	add(lacksMethod && t.isServed(f.Method), remedySelect)
 	add(isIdle, RemedyDrain)
 	// A list of addresses has to drop it instead. Kubernetes keeps the pod of a DaemonSet as long as its Node exists.
-	add(isDown && known&(listed|ready) == 0, fmt.Sprintf(remedyForget, human.ShellWord(f.After.Name)))
-	add(isDown && t.List.CouldForget(), remedyFleet)
+	add(isDown && isUnlisted, fmt.Sprintf(remedyForget, human.ShellWord(f.After.Name)))
+	add(isDown && isUnlisted && t.List.CouldForget(), remedyFleet)
+	add(isDown && known&listed != 0 && f.After.IsTarget(now), remedyUnlist) // otherwise Absence has named it
 	return strings.Join(remedies, "; ")
 }
 

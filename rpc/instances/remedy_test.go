@@ -20,13 +20,14 @@ func TestAFailureNamesTheRemedyThatFits(t *testing.T) {
 		failure  Failure
 		want     []string
 	}{
-		{"listed", absent(time.Second), []string{remedyStart, RemedyDrain}},
+		{"listed", absent(time.Second), []string{remedyPort, RemedyDrain}},
+		{"notReady", absent(time.Second), []string{remedyStart, RemedyDrain}},
 		{"listed", absent(time.Hour), []string{RemedyDrain}},
 		{"withdrawn", absent(time.Second), []string{remedyExcuse, RemedyDrain}},
 		{"listed", Failure{Verdict: "no_handler", Code: "never_served", Condition: runs}, []string{remedySelect}},
 		{"listed", Failure{Verdict: "no_handler", Code: "never_served", Condition: runs, Method: "typo"}, nil},
 		{"listed", Failure{Verdict: "timed_out"}, nil},
-		{"listed down", Failure{Verdict: "down"}, nil},
+		{"listed down", Failure{Verdict: "down"}, []string{remedyUnlist}},
 		{"unlisted down", Failure{Verdict: "down"}, []string{forget, remedyFleet}},
 		{"notReady longDown", Failure{Verdict: "down"}, []string{remedyExcuse, forget}},
 	} {
@@ -36,7 +37,7 @@ func TestAFailureNamesTheRemedyThatFits(t *testing.T) {
 		f.Before.Name = "a-1"
 		f.After = f.Before
 		if f.After.Record != nil {
-			table.List = &List{Records: []Record{*f.After.Record}}
+			table.List = &List{Records: []Record{*f.After.Record}, OnlyContacts: f.After.Record.Pod == ""}
 		}
 		expect(t, c.instance+" "+f.Verdict, table.Judge(now, RequireMembers, f, table).Remedy, strings.Join(c.want, "; "))
 	}

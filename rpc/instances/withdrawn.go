@@ -44,7 +44,8 @@ func (t *Table) noteWithdrawn(now time.Time) {
 		}
 		// This node has started too late to see the entry, or has long forgotten it. So the member's own word counts.
 		// If the member is younger, this node's list may only be older than the member's.
-		hadTime := t.isOlder(m) || now.Sub(m.Since) >= protocol.RecentlyDown
+		hadTime := t.isOlder(m) || now.Sub(m.Since) >= protocol.RecentlyDown ||
+			(m.Status == protocol.StatusLeft && now.Sub(startOf(m)) >= protocol.RecentlyDown)
 		i.isDropped = wasListed && isReliable && hadTime && t.List.IsWhole
 		isCovered := (m.Status == protocol.StatusDown && hasAll) || (i.condition().Leaves && t.List.IsWhole && t.ListIsRoll())
 		mayBeWithdrawn := wasListed && isReliable && hadTime && isCovered

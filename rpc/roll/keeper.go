@@ -27,7 +27,7 @@ type Keeper struct {
 	lines      map[string]*line // by name
 	changes    uint64           // see Changes
 	roll       *instances.Roll  // nil if it must be made again
-	savedIDs   []uint32         // the prefixes of the saved lines, which a neighbor can still name after their successors have come
+	savedIDs   []uint32         // prefixes; a neighbor can still name them after their successors have come
 	sawSamples bool             // see instances.Roll
 	isList     bool             // a complete list is the roll
 

@@ -100,7 +100,7 @@ func (w *world) isGone(at *moment, m *machine, c *call, isListed bool) bool {
 	v := view(at.machines[c.from].heard)
 	n, isHeard := v[m.id]
 	isReused := slices.ContainsFunc(at.machines[m.id+1:], func(later facts) bool { return later.ip == m.ip })
-	isWanted := isListed && w.listsAll() && !isReused
+	isWanted := isListed && (w.listsAll() || c.err != nil) && !isReused
 	switch {
 	case len(f.serving) > 0, f.sidecar != 0 && !f.isStopping, isWanted:
 		return false

@@ -40,6 +40,25 @@ func TestTheIdleHalfOfABlueGreenDeploymentIsExcusedOnlyForCallsThatRequireServin
 	})
 }
 
+func TestASidecarThatHasStoppedFirstStaysEndedAfterTheListHasDroppedIt(t *testing.T) {
+	list := []string{"10.0.0.1:7827", "10.0.0.2:7827"}
+	o := nodetest.Options{Nodes: 2, ConfigOf: func(n *nodetest.Node) string {
+		return strings.Replace(listInFile(n, list...), "1h", "1s", 1)
+	}}
+	inCluster(t, o, func(_ *testing.T, w world) {
+		w.Sleep(spread)
+		w.Node(2).Restart() // it is younger than the caller
+		w.Sleep(2 * time.Minute)
+		w.Node(2).Stop()
+		listInFile(w.Node(1), list[0])
+		w.Sleep(5 * spread)
+		for range 20 {
+			w.wantRun("multicall demo.echo", true)
+			w.Sleep(4 * spread)
+		}
+	})
+}
+
 func TestADrainedRouteCountsOnlyWhileItsPortIsOpen(t *testing.T) {
 	withRoutes(t, "", func(_ *testing.T, w world, start func() func(), _ *atomic.Int32) {
 		w.wantRun("multicall work", false, "starling drain")
