@@ -56,7 +56,8 @@ func (s *Service) awayForLocked(method string) time.Duration {
 	return max(time.Since(since), time.Millisecond)
 }
 
-// refuseAfterLookLocked takes the refusal of a drained node for a method that only a route serves, and reports whether it did.
+// refuseAfterLookLocked takes the refusal of a drained node for a method that only a route serves, and reports whether
+// it did.
 //
 // A drained instance counts until its application has gone. A route stays registered after that, and gets no more
 // requests that would show its closed port. So the node connects to it, at most once a second while it is open.

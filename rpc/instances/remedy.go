@@ -19,7 +19,7 @@ const (
 	remedyFleet  = "in a fleet whose machines come and go, set forget_after"
 	remedySelect = "if only some nodes offer the method, select them with --serving or the option serving"
 	remedyStart  = "if it starts slowly, raise the timeout, or set require: serving (--require serving)"
-	remedyPort   = "if it starts slowly, raise the timeout; require: serving excuses it only while application.port is closed"
+	remedyPort   = "if it starts slowly, raise the timeout; require: serving needs a closed application.port to excuse it"
 	remedyExcuse = "to excuse instances that start or stop, set require: serving (--require serving)"
 	// RemedyDrain is for a sidecar that runs without an application.
 	RemedyDrain = "if it is a one-off job or an idle machine, run `starling drain` there"
