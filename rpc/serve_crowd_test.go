@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,9 +114,13 @@ func TestManyWorkersHoldBackTheSenderOfSmallMessagesBeforeTheMemoryIsFull(t *tes
 	for _, address := range []string{"/m", "t"} {
 		s := newTestService(t, withChartBudget)
 		s.crowd(64)
-		isHeld := false
-		s.onSubmit = func(in protocol.Input) { _, isHeld = in.(protocol.StartCall) }
-		for !isHeld && s.Losses().Count == 0 {
+		var isHeld atomic.Bool // a timer submits too
+		s.onSubmit = func(in protocol.Input) {
+			if _, isHold := in.(protocol.StartCall); isHold {
+				isHeld.Store(true)
+			}
+		}
+		for !isHeld.Load() && s.Losses().Count == 0 {
 			s.receiveAbcast(protocol.CastBody{Method: address})
 		}
 		s.wantUsed(address+": when the hold begins", 0, chartBudget/3)

@@ -23,12 +23,13 @@ type priceList struct {
 }
 
 func newCache(ctx context.Context, c *client.Client, dir string) (*client.Cache[[]byte], error) {
-	load := func(_ context.Context, item string) ([]byte, error) { return os.ReadFile(filepath.Join(dir, item)) }
+	load := func(_ context.Context, item string) ([]byte, error) { return fs.ReadFile(os.DirFS(dir), item) }
 	return c.Cache(ctx, "prices", load, client.CacheOptions{})
 }
 
 func (p *priceList) set(item string, price []byte) error {
-	if err := os.WriteFile(filepath.Join(p.dir, item), price, 0o600); err != nil { // commit first
+	// Commit first.
+	if err := os.WriteFile(filepath.Join(p.dir, item), price, 0o600); err != nil { //nolint:gosec // see itemOf
 		return err
 	}
 	p.cache.Invalidate(item)
@@ -47,7 +48,7 @@ func (p *priceList) serveGet(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:
 		w.Header().Set("Content-Type", "text/plain")
-		fmt.Fprintf(w, "%s", price)
+		fmt.Fprintf(w, "%s", price) //nolint:gosec // it is plain text
 	}
 }
 

@@ -39,8 +39,9 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 		}
 	}
 	for _, l := range k.lines { // any order: they are sorted below
-		// Only its own list has had it so far, so another node could take it for dropped.
-		isDisputed := k.isList && l.recalled != nil && l.last != nil && !l.IsListed
+		// This node's list has not had it since its start, so a node that takes it for dropped is wrong.
+		isDisputed := k.isList && l.recalled != nil && l.last != nil && !l.IsListed &&
+			time.UnixMilli(int64(l.last.Entry.Started)).After(k.started)
 		if (isDisputed || k.isUnshared(l, roster)) && !l.isSelf(roster) {
 			w.absent = append(w.absent, l.recalled)
 		}

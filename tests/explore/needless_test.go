@@ -95,7 +95,7 @@ func (w *world) isReady(at *moment, m *machine, from int) bool {
 func (w *world) isGone(at *moment, m *machine, c *call, isListed bool) bool {
 	f := &at.machines[m.id]
 	if c.from >= len(at.machines) {
-		return f.sidecar == 0
+		return f.sidecar == 0 && len(f.serving) == 0
 	}
 	v := view(at.machines[c.from].heard)
 	n, isHeard := v[m.id]

@@ -94,6 +94,8 @@ test('the report prints what the page shows, with real sidecars', async () => {
   await using app = new App('test', { socket: cluster.sockets['node-3'] as string });
   await app.start();
   const shops = ['node-1', 'node-2'].map(node => start('shop.mjs', cluster.sockets[node]));
+  // After a failure, they would keep this process alive.
+  using _ = { [Symbol.dispose]: () => void shops.map(shop => shop.kill()) };
   while ((await app.members({ serving: 'shop.price' })).length < 2) {
     await sleep(50);
     assert.deepEqual(

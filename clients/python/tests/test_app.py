@@ -88,7 +88,7 @@ def test_requests_events_and_results_show_their_values(app: App) -> None:
     app.handle("m")(lambda request: 1)
     with app:
         first, second = app.multicall("m")
-    assert repr(first) == "Result(node='node-1', verdict='replied', executed='yes', value=1)"
+    assert repr(first) == f"Result(node='node-1', verdict='replied', executed='yes', pid={os.getpid()}, value=1)"
     assert repr(second).startswith("Result(node='node-2', verdict='no_handler', executed='no', reason='no application")
 
 

@@ -185,6 +185,7 @@ func TestADeploymentIsNoFailure(t *testing.T) {
 
 		k.must(old.Node, "drain --undo")
 		k.must(old.Node, "drain")
+		k.serve(old)
 		k.Sleep(spread)
 		k.want("multicall clear", 3, "cart-2 rejected no")
 	})
