@@ -1,5 +1,6 @@
 """App with two sidecars."""
 
+import os
 import threading
 import time
 from collections.abc import Iterator
