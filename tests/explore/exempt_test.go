@@ -84,6 +84,8 @@ func (w *world) excuse(c *call, m *machine) kind {
 		return joining
 	case w.has(requireServing) && w.mayLookIdle(c, m) && w.isReconnecting(c, m) && !w.has(withPort):
 		return joining
+	case hasSelector && w.isReconnecting(c, m) && w.isFirstSinceForget(c, m):
+		return joining // the operator has erased what it served, so it is like a new machine
 	case m.id == c.from:
 		return ""
 	case isDrain && !w.has(requireServing) && w.isConnected(c, m):
@@ -147,6 +149,13 @@ func (w *world) mayLookIdle(c *call, m *machine) bool {
 // isReconnecting reports whether a call overlaps the time in which the workers of a machine connect to its sidecar.
 func (w *world) isReconnecting(c *call, m *machine) bool {
 	return c.began.at.Sub(c.ended.machines[m.id].runsSince) < reconnectTime
+}
+
+// isFirstSinceForget reports whether a machine has had no other sidecar than that of a call since it was forgotten.
+func (w *world) isFirstSinceForget(c *call, m *machine) bool {
+	present := c.ended.machines[m.id].sidecar
+	return !m.forgottenAt.IsZero() && m.forgottenAt.Before(c.ended.at) && w.always(m.forgottenAt, c.ended.at,
+		func(at *moment) bool { return at.machines[m.id].sidecar == 0 || at.machines[m.id].sidecar == present })
 }
 
 // isJustReady reports whether a pod has become ready too recently for each sidecar to know that.
