@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/overlay/keys"
 )
 
 // tests has the test of each directory in testdata.
@@ -37,6 +38,12 @@ var tests = map[string]func(*testing.T, sample){
 	"state-group":       hasTheEntriesOfItsGroup,
 	"members-left":      countsAsNew,
 	"members-forced":    needsNoSeeds,
+
+	"roll":                 expectsTheInstancesOfTheRoll,
+	"state-appended":       hasTheAppendedChanges(0, "entries", "flags", `counter visits/all "42"`),
+	"state-appended-group": hasTheAppendedChanges(30*24*time.Hour, "entries@shop", "flags@shop"),
+	"state-restored":       suggestsNoRestore,
+	"mark-quiet":           flushes("entries", "node-1"),
 }
 
 func TestEachSampleOpensWhole(t *testing.T) {
@@ -75,7 +82,7 @@ func readTimes(t *testing.T) map[string]time.Time {
 	t.Helper()
 	text, err := os.ReadFile("testdata/README.md")
 	check(t, err)
-	rows := regexp.MustCompile("(?m)^\\| `([\\w-]+)/[\\w@]+` \\| `[0-9a-f]+` \\| (\\S+) \\|")
+	rows := regexp.MustCompile("(?m)^\\| `([\\w-]+)/[\\w@.-]+` \\| `[0-9a-f]+` \\| (\\S+) \\|")
 	times := map[string]time.Time{}
 	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
 		times[row[1]], err = time.Parse(time.RFC3339, row[2])
@@ -101,7 +108,7 @@ func (s sample) read(file string) string {
 func (s sample) copyTo(n *nodetest.Node, file string) {
 	s.t.Helper()
 	name := file
-	if !strings.HasPrefix(file, "entries") {
+	if !strings.Contains(file, "entries") && file != "roll" {
 		name = filepath.Base(n.Socket()) + "." + file // see nodetest.Node.MembersFile
 	}
 	n.WriteFile(name, s.read(file))
@@ -113,6 +120,16 @@ func newCluster(t *testing.T, nodes int, config string) *nodetest.Cluster {
 	t.Helper()
 	const discovery = "discovery: {sources: [{kind: static, contacts: [10.0.0.1:7827]}]}\n"
 	return nodetest.New(t, nodetest.Options{Nodes: nodes, NoApps: true, Config: discovery + config, ConfigOf: withFolder})
+}
+
+// newClusterWithKey returns one node with the key that the files of 0.17.0 name.
+func newClusterWithKey(t *testing.T) *nodetest.Cluster {
+	t.Helper()
+	c := newCluster(t, 1, "")
+	var err error
+	c.Key, err = keys.Parse(sample{t, "key"}.read("key"))
+	check(t, err)
+	return c
 }
 
 func withFolder(n *nodetest.Node) string {

@@ -2,6 +2,8 @@ package stored
 
 import (
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +11,8 @@ import (
 
 	"github.com/starlingmesh/starling/internal/testing/apiclient"
 	"github.com/starlingmesh/starling/node/nodetest"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/buckets"
 	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 	"github.com/starlingmesh/starling/rpc/starling/v1/starlingv1connect"
@@ -102,4 +106,56 @@ func hasTheEntriesOfItsGroup(t *testing.T, s sample) {
 	list := strings.Join(listEntries(t, startWithEntries(t, s, "entries@shop")), "\n")
 	wantPart(t, "the list", list, "lww carts@shop/ada")
 	wantPart(t, "the list", list, `"milk"`)
+}
+
+// hasTheAppendedChanges returns the test of a file whose first block has the keys changed, deleted and kept. The file
+// must open after a stop of some length, also if a sidecar has set it aside.
+func hasTheAppendedChanges(stop time.Duration, file, bucket string, counters ...string) func(*testing.T, sample) {
+	return func(t *testing.T, s sample) {
+		var want []string
+		for _, entry := range []string{`added "second"`, `changed "second"`, `kept "first"`} {
+			want = append(want, "lww "+bucket+"/"+entry)
+		}
+		want = append(want, counters...)
+		<-time.After(stop)
+		for _, name := range []string{file, "entries.unused"} {
+			c := newClusterWithKey(t)
+			c.Node(1).WriteFile(name, s.read(file))
+			c.Node(1).Start()
+			c.Sleep(10 * time.Second)
+
+			got := listEntries(t, c)
+			for at, line := range got {
+				got[at] = writerAndType.ReplaceAllString(line, " ")
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s has %q, want %q", name, got, want)
+			}
+		}
+
+		// No list shows an expired counter.
+		saved, err := buckets.ReadFile(filepath.Join("testdata", s.name, file))
+		check(t, err)
+		if slices.ContainsFunc(saved.Entries, func(e protocol.SharedEntry) bool { return e.Key == "visits/minute" }) {
+			t.Error("the file has the counter that its last block has removed")
+		}
+	}
+}
+
+var writerAndType = regexp.MustCompile(` by [^"]*`)
+
+// Without the mark, a node suggests the restore of a file that 0.16.0 has saved and that was set aside.
+func suggestsNoRestore(t *testing.T, s sample) {
+	for _, hasMark := range []bool{false, true} {
+		c := newCluster(t, 1, "")
+		n := c.Node(1)
+		n.WriteFile("entries.unused", sample{t, "state"}.read("entries"))
+		if hasMark {
+			s.copyTo(n, "restored-entries.unused")
+		}
+		n.Start()
+		if strings.Contains(n.Log(), "starling state restore") == hasMark {
+			t.Errorf("the mark exists: %t; the log is:\n%s", hasMark, n.Log())
+		}
+	}
 }
