@@ -41,6 +41,8 @@ const (
 	rollPerMember = 5 * time.Millisecond
 	// rollRenewal is the time after which a file is saved again, long before it expires.
 	rollRenewal = 24 * time.Hour
+	// rollRetry is that time after a failure.
+	rollRetry = 10 * time.Second
 )
 
 // rollPath returns the place of the file, or an empty string. The members file is usually lost in a reboot.
@@ -98,22 +100,26 @@ func (n *Node) keepRoll(ctx context.Context) error {
 	}
 	// A start can still fail because the name is in use, and must keep the file of the running process.
 	_ = idle.Sleep(ctx, restart.Notice)
+	var failure error
 	for ctx.Err() == nil {
-		keys := n.fingerprints()
-		n.writeRoll()
+		keys, limit := n.fingerprints(), rollRenewal
+		failure = n.saveRoll(failure)
+		if failure != nil {
+			limit = rollRetry
+		}
 		_ = idle.Sleep(ctx, restart.Notice+time.Duration(len(n.mesh.Roster().Members))*rollPerMember)
-		n.awaitRollChange(ctx, keys)
+		n.awaitRollChange(ctx, keys, limit)
 	}
 	if n.aborted.Err() == nil {
-		n.writeRoll()
+		_ = n.saveRoll(failure) // it is logged
 	}
 	return nil
 }
 
 // awaitRollChange waits until the file that was saved with some fingerprints is outdated, or ctx ends. After a change
 // of the key, the next process would take it for that of another cluster.
-func (n *Node) awaitRollChange(ctx context.Context, keys []string) {
-	for began := time.Now(); slices.Equal(keys, n.fingerprints()) && time.Since(began) < rollRenewal; {
+func (n *Node) awaitRollChange(ctx context.Context, keys []string, limit time.Duration) {
+	for began := time.Now(); slices.Equal(keys, n.fingerprints()) && time.Since(began) < limit; {
 		select {
 		case <-n.calls.RollChanged():
 			return
@@ -124,17 +130,22 @@ func (n *Node) awaitRollChange(ctx context.Context, keys []string) {
 	}
 }
 
-// writeRoll ignores errors, because the entries already warn of a folder that is not writable.
-func (n *Node) writeRoll() {
+// saveRoll writes the file. It logs an error unless the last attempt has failed too.
+func (n *Node) saveRoll(last error) (err error) {
 	saved := n.calls.Roll()
 	switch {
 	case n.NameInUse(): // a failed start keeps the file of the previous process
 	case len(saved.Lines) == 0:
 		_ = os.Remove(n.rollPath)
 	default:
-		_ = saveJSON(n.rollPath, rollFile{
+		err = saveJSON(n.rollPath, rollFile{
 			Format: rollFormat, Cluster: n.cfg.Cluster, Keys: n.fingerprints(), Node: n.mesh.Self().Name,
 			SavedAt: saved.At, Lines: saved.Lines,
 		})
 	}
+	if err != nil && last == nil {
+		n.log.Warn("cannot save the roll of instances; after a restart of all sidecars, calls can overlook an absent one",
+			"file", n.rollPath, "err", err)
+	}
+	return err
 }

@@ -87,7 +87,6 @@ func NewSaver(cfg SaverConfig, mesh SaverMesh, log *slog.Logger) *Saver {
 		s.journals = append(s.journals, &journal{group: group, path: s.pathOf(group)})
 	}
 	defer atomicfile.LockDir(cfg.Folder)()
-	s.removeParts()
 	_ = s.load(s.journals, true) // the first save tries again, and reports the error
 	return s
 }
@@ -110,16 +109,6 @@ func (s *Saver) keys() []string {
 
 func (s *Saver) head(saved time.Time) head {
 	return head{Format: format, Cluster: s.cfg.Cluster, Saved: saved, Node: s.cfg.Node, Key: s.keys()[0]}
-}
-
-// removeParts removes the incomplete files of processes that were killed. Another sidecar can use the same folder, and write one now.
-func (s *Saver) removeParts() {
-	parts, _ := filepath.Glob(s.pathOf("") + "[.@]*.tmp") // the pattern is valid
-	for _, part := range parts {
-		if info, err := os.Stat(part); err == nil && time.Since(info.ModTime()) > time.Hour {
-			_ = os.Remove(part) // if this fails, so does the next write, which reports it
-		}
-	}
 }
 
 // Run saves the entries when they have changed, until ctx ends.

@@ -140,6 +140,42 @@ func TestADamagedRollIsReportedAndReplaced(t *testing.T) {
 	})
 }
 
+func TestARollThatCannotBeSavedIsReportedAndSavedLater(t *testing.T) {
+	inCluster(t, withSeed(1, new(string)), func(t *testing.T, w world) {
+		n := w.Node(1)
+		w.Sleep(spread)
+		check(t, os.Remove(rollFileOf(n)))
+		check(t, os.MkdirAll(filepath.Join(rollFileOf(n), "in the way"), 0o700))
+		w.Add("node-2").Start()
+		w.Sleep(time.Minute)
+		if got := strings.Count(n.Log(), "cannot save the roll of instances"); got != 1 {
+			t.Errorf("the log has %d warnings, want 1", got)
+		}
+
+		check(t, os.RemoveAll(rollFileOf(n)))
+		w.Sleep(time.Minute)
+
+		w.crashAll(n)
+		w.expectOutcome(n, "unknown", "without node-2")
+	})
+}
+
+func TestASidecarRemovesTheRollThatAKillHasLeftIncomplete(t *testing.T) {
+	inCluster(t, withSeed(1, new(string)), func(t *testing.T, w world) {
+		n := w.Node(1)
+		part := rollFileOf(n) + ".123.tmp"
+		w.Sleep(spread)
+		check(t, os.WriteFile(part, nil, 0o600))
+		check(t, os.Chtimes(part, time.Now(), time.Now()))
+
+		w.crashAll(n)
+
+		if _, err := os.Stat(part); err == nil {
+			t.Errorf("%s still exists", part)
+		}
+	})
+}
+
 func TestANodeThatHasMetNoOtherNamesItsSilentSeeds(t *testing.T) {
 	inCluster(t, withSeed(1, new(string)), func(t *testing.T, w world) {
 		w.expectOutcome(w.Node(1), "all", "as the only seed")

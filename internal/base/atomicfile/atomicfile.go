@@ -7,7 +7,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"syscall"
+	"time"
 
 	"github.com/starlingmesh/starling/internal/base/disk"
 )
@@ -16,6 +19,7 @@ import (
 // When Replace returns nil, the new content survives a loss of power.
 func Replace(path string, write func(io.Writer) error) (err error) {
 	defer disk.Watch(path)()
+	removeParts(path)
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
 	if err != nil {
 		return err
@@ -34,6 +38,23 @@ func Replace(path string, write func(io.Writer) error) (err error) {
 	}
 	return syncDir(filepath.Dir(path))
 }
+
+// removeParts removes the incomplete files that killed processes have left of a path. It spares recent ones, because
+// another process may be writing them.
+func removeParts(path string) {
+	dir, name := filepath.Dir(path), filepath.Base(path)
+	files, _ := os.ReadDir(dir) // if the directory is unusable, the write reports it
+	for _, f := range files {
+		if rest, ok := strings.CutPrefix(f.Name(), name); !ok || !partSuffix.MatchString(rest) {
+			continue
+		}
+		if info, err := f.Info(); err == nil && time.Since(info.ModTime()) > time.Hour {
+			_ = os.Remove(filepath.Join(dir, f.Name())) // likewise
+		}
+	}
+}
+
+var partSuffix = regexp.MustCompile(`^\.\d+\.tmp$`)
 
 // syncDir writes the names in a directory to the disk. Until then, a loss of power can undo a rename.
 func syncDir(path string) error {
