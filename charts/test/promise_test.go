@@ -10,6 +10,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 
+	"github.com/starlingmesh/starling/rpc/roll"
 	"github.com/starlingmesh/starling/strategies/dns"
 	"github.com/starlingmesh/starling/strategies/gossip"
 	"github.com/starlingmesh/starling/strategies/kubernetes"
@@ -121,6 +122,19 @@ func TestPodsOfTheChartHaveNoTokenForTheApplication(t *testing.T) {
 		for name, p := range podsOf(objects(t, files)) {
 			if p.Spec.AutomountServiceAccountToken == nil || *p.Spec.AutomountServiceAccountToken {
 				t.Errorf("the application in %s gets a token for the API server", name)
+			}
+		}
+	})
+}
+
+func TestTheVolumeOfTheSocketHasRoomForAFullRoll(t *testing.T) {
+	const lineBytes, copies = 400, 2 // the old file stays until the new one is complete
+	eachExample(t, func(t *testing.T, _ string, files map[string]string, _ string) {
+		for name, p := range podsOf(objects(t, files)) {
+			for _, v := range p.Spec.Volumes {
+				if v.Name == "starling-socket" && v.EmptyDir.SizeLimit.Value() < copies*lineBytes*roll.LinesMax {
+					t.Errorf("the volume in %s has only %v", name, v.EmptyDir.SizeLimit)
+				}
 			}
 		}
 	})

@@ -70,7 +70,7 @@ spec:
       restartPolicy: Always
   volumes:
     - name: starling-socket
-      emptyDir: {medium: Memory, sizeLimit: 1Mi}
+      emptyDir: {medium: Memory, sizeLimit: 16Mi}
     - name: starling-admin
       emptyDir: {medium: Memory, sizeLimit: 1Mi}
     - name: starling-config
