@@ -1,9 +1,10 @@
 import tempfile
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from conftest import Agent
 
 from starlingmesh.testing import Sidecars
 
@@ -33,6 +34,22 @@ def alone(sidecar: Sidecars, directory: Path) -> Iterator[Starling]:
     """One node, on which only the test causes gaps."""
     with Starling(sidecar, directory, "test") as backend:
         yield backend
+
+
+@pytest.fixture
+def crash(agent: Agent) -> Callable[[], None]:
+    """Start a sidecar at api.sock in the directory, and return a function that kills it and starts the next one.
+
+    It has no contacts. That of `alone` would look for its old address for a minute, and read no entries meanwhile.
+    """
+    first = agent()
+
+    def crash() -> None:
+        first.kill()
+        first.wait()
+        agent()
+
+    return crash
 
 
 @pytest.fixture

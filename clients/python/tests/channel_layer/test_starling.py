@@ -8,6 +8,7 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -246,8 +247,11 @@ async def test_a_gap_stands_where_messages_were_dropped_or_have_expired(alone: S
 
 
 @in_loop
-async def test_a_reconnection_is_one_gap_for_all_groups(alone: Starling, monkeypatch: pytest.MonkeyPatch) -> None:
-    layer = alone.layer(1, gap_type="gap")
+async def test_a_reconnection_is_one_gap_for_all_groups(
+    starling: Starling, directory: Path, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = str(directory / "api.sock")
+    layer = starling.layer(1, socket=path, gap_type="gap")
     channel = await layer.new_channel()
     for group in range(50):
         await layer.group_add(f"room{group}", channel)
@@ -259,10 +263,9 @@ async def test_a_reconnection_is_one_gap_for_all_groups(alone: Starling, monkeyp
         return bool(put_gap(**where))
 
     monkeypatch.setattr(boxes, "put_gap", count)
-    alone.cluster.kill("node-1")
-    alone.cluster.start("node-1")
+    crash()
     assert await layer.receive(channel) == {"type": "gap"}
-    await alone.layer(1).group_send("room49", numbered(1))
+    await starling.layer(1, socket=path).group_send("room49", numbered(1))
     assert await take(layer, channel, 1) == [1]
     assert len(gaps) == 1
 
@@ -291,15 +294,16 @@ async def test_members_get_a_gap_if_it_is_unknown_whether_a_message_was_sent(
 
 @in_loop
 async def test_groups_and_workers_continue_after_the_sidecar_has_crashed(
-    alone: Starling, caplog: pytest.LogCaptureFixture
+    starling: Starling, directory: Path, crash: Callable[[], None], caplog: pytest.LogCaptureFixture
 ) -> None:
-    told, silent, sender = alone.layer(1, gap_type="gap"), alone.layer(1), alone.layer(1)
+    path = str(directory / "api.sock")
+    told = starling.layer(1, socket=path, gap_type="gap")
+    silent, sender = starling.layer(1, socket=path), starling.layer(1, socket=path)
     first, second = await told.new_channel(), await silent.new_channel()
     for channel in (first, second):
         await sender.group_add("room", channel)
     job = asyncio.create_task(take(silent, "jobs", 1))
-    alone.cluster.kill("node-1")
-    alone.cluster.start("node-1")
+    crash()
     assert await told.receive(first) == {"type": "gap"}
     for layer in (told, silent, sender):
         await layer.group_add("other", await layer.new_channel())  # this waits for the connection
