@@ -16,7 +16,7 @@ import (
 
 func TestServicesWorkOnEachPlatform(t *testing.T) {
 	quick.SkipHeavy(t)
-	for seed := *from; seed < *from+*seeds; seed++ {
+	for seed := *from; seed < *from+runs(len(platforms)); seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
 		p := platforms[seed%uint64(len(platforms))]
 		size := p.sizes[random.IntN(len(p.sizes))]

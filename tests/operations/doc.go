@@ -5,7 +5,8 @@
 // users, and what the source listed. Then they compare that with the results.
 //
 // Package explore judges overlapping events. Here they come one after another, so the rules can demand more: no
-// needless wait, failure or recovery.
+// needless wait, failure or recovery. They also judge rolling calls, calls to a workload, and abcasts to a method. A
+// situation that needs none of this belongs in the lines of that package.
 //
 // Further tests run services with the recipes of the manual on models of the platforms that list their tasks in DNS.
 // They check the join and the majority, too.

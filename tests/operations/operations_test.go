@@ -19,10 +19,18 @@ var (
 	from  = flag.Uint64("from", 1, "the first seed")
 )
 
+// runs returns the number of random runs of a test in which some kinds take turns. The quick form has each kind once.
+func runs(kinds int) uint64 {
+	if testing.Short() {
+		return uint64(kinds)
+	}
+	return *seeds
+}
+
 func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
 	quick.SkipHeavy(t)
 	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic, kindGossip}
-	for seed := *from; seed < *from+*seeds; seed++ {
+	for seed := *from; seed < *from+runs(len(kinds)); seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
 			run(t, kind, seed, func(w *world) {

@@ -15,7 +15,7 @@ import (
 func TestCachesStayRight(t *testing.T) {
 	quick.SkipHeavy(t)
 	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
-	for seed := *from; seed < *from+*seeds; seed++ {
+	for seed := *from; seed < *from+runs(len(kinds)); seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		hasKey := seed/uint64(len(kinds))%2 == 0
 		t.Run(fmt.Sprint(kind, "-repeat-", hasKey, "-", seed), func(t *testing.T) {

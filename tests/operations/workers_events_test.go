@@ -14,11 +14,7 @@ func TestCachesOfWorkersStayRight(t *testing.T) {
 	quick.SkipHeavy(t)
 	ways := []string{byMulticall, byConfirmed, byPlain}
 	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
-	runs := *seeds
-	if testing.Short() {
-		runs = uint64(len(ways))
-	}
-	for seed := *from; seed < *from+runs; seed++ {
+	for seed := *from; seed < *from+runs(len(ways)); seed++ {
 		way := ways[seed%uint64(len(ways))]
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(way, "-", kind, "-", seed), func(t *testing.T) {
