@@ -44,6 +44,9 @@ func TestTheGuideLosesNoPurge(t *testing.T) {
 
 			s.restartGatewaysInTurn()
 			s.cutOffBothGateways()
+			if proxy == "haproxy" {
+				s.stopBothGateways()
+			}
 		})
 	}
 }
@@ -143,5 +146,23 @@ func (s *shop) cutOffBothGateways() {
 	if !s.t.Failed() {
 		s.awaitPurged(c)
 		s.awaitChecks()
+	}
+}
+
+// stopBothGateways sends a purge before the health checks can fail. Its retries must last as long as a restart.
+func (s *shop) stopBothGateways() {
+	eventually(s.t, poll.True(func() bool {
+		log := s.purger.log()
+		return strings.LastIndex(log, " 2 active and ") > strings.LastIndex(log, " is DOWN")
+	}))
+	var stops sync.WaitGroup
+	for _, m := range s.gateways {
+		stops.Go(m.stopSidecar)
+	}
+	stops.Wait()
+	began := time.Now()
+	check(s.t, s.purger.expect(http.StatusServiceUnavailable, proxyPort, "PURGE /stopped", nil))
+	if tried := time.Since(began); tried < 3*time.Second {
+		s.t.Errorf("the proxy gave up after %v, so a restart of both gateways loses purges", tried)
 	}
 }
