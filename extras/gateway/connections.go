@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/idle"
+	"github.com/starlingmesh/starling/rpc"
 )
 
 const (
@@ -72,6 +73,19 @@ func (cs *connections) makeRoom() time.Duration {
 		_ = transportOf(oldest).Close() // closing a TLS connection can wait for the client
 	}
 	return 0
+}
+
+// awaitSpare returns when each connection is closed, has an admitted request, or has been silent for silenceMax.
+func (cs *connections) awaitSpare(ctx context.Context) {
+	for cs.hasRecentSpare() && ctx.Err() == nil {
+		_ = idle.Sleep(ctx, rpc.LookEvery)
+	}
+}
+
+func (cs *connections) hasRecentSpare() bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return len(cs.spare) > 0 && time.Since(cs.spare[len(cs.spare)-1].since) < silenceMax
 }
 
 // transportOf returns the innermost connection.

@@ -71,7 +71,7 @@ type Gateway struct {
 	running    chan struct{}  // has an item for each call; requests wait for it in the order of their arrival
 	unverified *memory.Budget // for bodies whose signature is not checked yet
 	closing    chan struct{}  // capacity 1; see Finish
-	unfinished tally          // the requests whose calls have not ended, except rolling ones
+	unfinished tally          // the open port, and the requests whose calls have not ended, except rolling ones
 	queued     tally          // those that wait for running
 	stopped    chan struct{}  // closed by stop, when no more calls begin
 	stop       func()
@@ -109,16 +109,22 @@ func (g *Gateway) Serve(ctx context.Context, l net.Listener, certificate *Certif
 		l = tls.NewListener(l, &tls.Config{GetCertificate: certificate.get, MinVersion: tls.VersionTLS12})
 	}
 	l = tolerantListener{l}
+	admitted := g.unfinished.add()
+	defer admitted()
 	go func() {
 		select {
 		case <-g.closing:
 		case <-ctx.Done():
 		}
-		_ = server.Shutdown(ctx) // it fails if requests are still open when the node has left
+		// Shutdown would drop each request that it reads from now on, also the first one of a connection.
+		_ = l.Close()
+		server.SetKeepAlivesEnabled(false)
 	}()
-	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) && ctx.Err() == nil {
+	if err := server.Serve(l); !errors.Is(err, net.ErrClosed) && ctx.Err() == nil {
 		return fmt.Errorf("serve the gateway: %w", err)
 	}
+	g.conns.awaitSpare(ctx)
+	admitted()
 	<-ctx.Done()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second) // for the responses to interrupted calls
 	defer cancel()
@@ -178,13 +184,13 @@ func (g *Gateway) serve(out *response, r *http.Request) *refusal {
 	if refused := g.checkCaller(out, r, settings); refused != nil {
 		return refused
 	}
+	finished := g.unfinished.add()
+	defer finished()
 	release, isCrowded := g.conns.admit(r)
 	if release == nil {
 		return g.overflow(out, r, settings)
 	}
 	defer release()
-	finished := g.unfinished.add()
-	defer finished()
 	if isCrowded {
 		out.Header().Set("Connection", "close")
 	}

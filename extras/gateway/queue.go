@@ -54,7 +54,7 @@ func (b *burst) untilShared(now time.Time) time.Duration {
 	return wait
 }
 
-// Finish closes the port, and waits for the calls of the admitted requests, except rolling ones. Those that have not
+// Finish closes the port, and waits for the calls of the accepted connections, except rolling ones. Those that have not
 // begun when ctx ends are reported as missed. Call it before the node refuses calls: a load balancer tries another
 // gateway after a refused connection, but passes the status 503 on to its client.
 func (g *Gateway) Finish(ctx context.Context) {
@@ -100,7 +100,6 @@ func (g *Gateway) refuseUnsent(out *response, c *call, err *api.Error) *refusal 
 func (g *Gateway) overflow(out *response, r *http.Request, s *Settings) *refusal {
 	full := refusef(http.StatusTooManyRequests, api.TooManyCalls,
 		"the gateway has %d open requests, which is the maximum; retry later", RequestsMax)
-	defer g.unfinished.add()()
 	c, refused := g.translate(r, s, 0)
 	if refused != nil || c.GetRolling() != nil || !g.cluster.Repeats(c.GetMethod()) {
 		return full
