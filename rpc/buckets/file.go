@@ -2,6 +2,7 @@ package buckets
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -20,7 +21,7 @@ import (
 
 // A file consists of blocks. The first one has all entries. Each further one has those that have changed since, and
 // only the key of those that are gone. A kill can cut the last block, so the file ends with the last complete one.
-// 0.16.0 reads only the first block.
+// A bad block before the last one makes the whole file damaged. 0.16.0 reads only the first block.
 //
 // A block consists of parts. Each part begins with its length (4 bytes, big-endian). The first part is the head, in
 // JSON, and the others are messages of the overlay with entries. An empty part is the last one. A checksum of the
@@ -124,11 +125,20 @@ func read(from io.Reader) (content, error) {
 	c := content{entries: map[string]*protocol.SharedEntry{}}
 	r := &countingReader{from: from}
 	for {
-		h, entries, err := readBlock(r)
-		switch isFirst := c.bytes == 0; {
+		isFirst := c.bytes == 0
+		var rest bytes.Buffer // from the beginning of this block
+		block := io.TeeReader(r, &rest)
+		if isFirst {
+			block = r // it is large, and never cut
+		}
+		h, entries, err := readBlock(block)
+		if err != nil && !isFirst {
+			_, _ = rest.ReadFrom(r) // r notes the error
+		}
+		switch {
 		case r.err != nil: // the rest may be readable later, so it must not count as cut off
 			return content{}, r.err
-		case err != nil && isFirst:
+		case err != nil && (isFirst || hasFurtherBlock(rest.Bytes())):
 			return content{}, err
 		case err != nil:
 			return c, nil //nolint:nilerr // the file ends here, or a kill has cut this block
@@ -145,6 +155,13 @@ func read(from io.Reader) (content, error) {
 			}
 		}
 	}
+}
+
+// hasFurtherBlock reports whether the bytes from the beginning of a bad block have a second head. It searches for the
+// text, because the damage can be in a length.
+func hasFurtherBlock(rest []byte) bool {
+	const ownHeadAt = 4 // after its length
+	return bytes.LastIndex(rest, fmt.Appendf(nil, `{"format":%d,"cluster":"`, format)) > ownHeadAt
 }
 
 // isSame reports whether two entries have the same content, whatever their keys are.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -129,6 +130,40 @@ func TestAKillAtAnyByteLeavesAnEarlierStateWhole(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAFlippedBitBeforeTheLastBlockDoesNotPassForACut(t *testing.T) {
+	m := start(t.TempDir(), "shop", 1)
+	var file []byte
+	var last int // where the last block begins
+	for _, key := range []string{"flags/a", "flags/b", "flags/c"} {
+		m.put(key, "on")
+		m.saver.Save(t.Context())
+		last = len(file)
+		file, _ = os.ReadFile(m.path())
+	}
+	for at := range last {
+		damaged := bytes.Clone(file)
+		damaged[at] ^= 1
+		if got, err := read(bytes.NewReader(damaged)); err == nil {
+			t.Fatalf("with a flipped bit in byte %d of %d, the file has %d entries", at, len(file), len(got.entries))
+		}
+	}
+	if got, err := read(bytes.NewReader(append(file[:last+20:last+20], make([]byte, 100)...))); len(got.entries) != 2 {
+		t.Errorf("with the zeros of a power loss at its end, the file has %v, %v", got.entries, err)
+	}
+
+	file[last-1] ^= 1
+	changeShared(m.path(), func([]byte) []byte { return file })
+	next := start(filepath.Dir(m.path()), "shop", 2)
+	next.saver.Save(t.Context())
+	unused := next.saver.Unused()
+	if len(unused) != 1 || !strings.Contains(unused[0].Why, "damaged") {
+		t.Fatalf("the unused files are %+v", unused)
+	}
+	if kept, err := os.ReadFile(unused[0].Path); !bytes.Equal(kept, file) {
+		t.Errorf("the file has changed: %v", err)
+	}
 }
 
 func TestNothingIsAppendedToTheCutBlockOfAnotherSidecar(t *testing.T) {
