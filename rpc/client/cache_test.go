@@ -341,27 +341,54 @@ func TestAHitAllocatesNothing(t *testing.T) {
 	})
 }
 
-func TestAnInvalidationIsSentAgainIfTheSidecarHasNoMemoryForIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var attempts atomic.Int32
-		answer := func(_ int, f *starlingv1.ClientFrame, _ *rawsession.Conn) []*starlingv1.ServerFrame {
-			if f.GetStart() == nil {
-				return confirmSubscription(f)
-			}
-			done := &starlingv1.CallDone{Id: f.GetStart().GetId()}
-			if attempts.Add(1) == 1 {
-				done.Result = &starlingv1.CallDone_Failure{Failure: &starlingv1.Failure{Reason: "OVERLOADED"}}
-			}
-			return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Done{Done: done}}}
+func TestAnInvalidationIsSentAgainUntilASidecarAcceptsIt(t *testing.T) {
+	for _, fate := range []string{"OVERLOADED", "NOT_JOINED", "crash"} {
+		for _, isOvertaken := range []bool{false, true} {
+			t.Run(fate+"/overtaken="+strconv.FormatBool(isOvertaken), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { loseAnInvalidation(t, fate, isOvertaken) })
+			})
 		}
-		c := dialFakeWith(t, client.Options{Log: slog.New(slog.DiscardHandler)}, answer)
-		cache, err := c.Cache(t.Context(), "prices", loadTime, client.CacheOptions{})
-		succeeds(t, err)
+	}
+}
 
-		cache.Invalidate("apple")
-
-		if err := c.Flush(t.Context()); err != nil || attempts.Load() != 2 {
-			t.Errorf("after %d attempts, Flush has returned %v", attempts.Load(), err)
+// loseAnInvalidation lets a sidecar refuse the first invalidation, or crash with it. It can accept a later one first.
+func loseAnInvalidation(t *testing.T, fate string, isOvertaken bool) {
+	var first, attempts atomic.Uint32
+	answer := func(_ int, f *starlingv1.ClientFrame, conn *rawsession.Conn) (frames []*starlingv1.ServerFrame) {
+		if f.GetStart() == nil {
+			return confirmSubscription(f)
 		}
-	})
+		respond := func(done *starlingv1.CallDone) {
+			frames = append(frames, &starlingv1.ServerFrame{Frame: &starlingv1.ServerFrame_Done{Done: done}})
+		}
+		if bytes.Contains(f.GetStart().GetAbcast().GetPayload().GetData(), []byte("apple")) && attempts.Add(1) == 1 {
+			first.Store(f.GetStart().GetId())
+			if isOvertaken {
+				return nil
+			}
+		} else {
+			respond(&starlingv1.CallDone{Id: f.GetStart().GetId()})
+		}
+		id := first.Swap(0)
+		if id != 0 && fate == "crash" {
+			time.AfterFunc(time.Second, func() { _ = conn.Close() })
+		} else if id != 0 {
+			failure := &starlingv1.CallDone_Failure{Failure: &starlingv1.Failure{Reason: fate}}
+			respond(&starlingv1.CallDone{Id: id, Result: failure})
+		}
+		return frames
+	}
+	c := dialFakeWith(t, client.Options{Log: slog.New(slog.DiscardHandler)}, answer)
+	cache, err := c.Cache(t.Context(), "prices", loadTime, client.CacheOptions{})
+	succeeds(t, err)
+
+	cache.Invalidate("apple")
+	synctest.Wait()
+	if isOvertaken {
+		cache.Invalidate("pear")
+	}
+
+	if err := c.Flush(t.Context()); err != nil || attempts.Load() != 2 {
+		t.Errorf("after %d attempts, Flush has returned %v", attempts.Load(), err)
+	}
 }

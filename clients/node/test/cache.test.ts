@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict';
 import { performance } from 'node:perf_hooks';
 import { type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import type { WorkerCache } from '../src/cache.js';
 import type { CacheLease } from '../src/gen/starling/v1/session_pb.js';
 import { App, type CacheOptions, Event } from '../src/index.js';
 import { Mesh } from '../src/testing/index.js';
-import { Log, onGap, until } from './helpers.js';
+import { Agent, Log, onGap, until } from './helpers.js';
 
 const logger = new Log();
 
@@ -122,6 +123,21 @@ test('invalidations wait for the start, and close() sends one clear for too many
   for (let n = 0; n < 25_000; n++) cache.invalidate(`${n}`);
   await writer.close({ timeout: 60_000 });
   await until(() => messages.includes(undefined));
+});
+
+test('an invalidation is sent again until a sidecar accepts it', async t => {
+  await using agent = await Agent.start();
+  await using writer = agent.app();
+  const cache = writer.cache('prices', String) as WorkerCache<string>;
+  const messages: unknown[] = [];
+  t.mock.method(cache, 'receive', (event: Event) => messages.push(event.value?.[0]));
+  await writer.start();
+  agent.signal('SIGSTOP');
+  cache.invalidate('apple');
+  await setImmediate(); // it is in the socket then
+  await agent.kill();
+  await agent.start();
+  await until(() => messages.includes('apple'));
 });
 
 test('an app that starts again has no old entries', async () => {
