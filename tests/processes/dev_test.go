@@ -7,7 +7,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/tests/clustertest"
 )
@@ -53,4 +55,17 @@ func TestATestClusterRunsInTheBackgroundUntilItIsStopped(t *testing.T) {
 		t.Errorf("the error names a cluster that has ended:\n%s", said)
 	}
 	wantNothingLeft(t, tmp)
+}
+
+func TestTheOnlyNodeDoesNotLookForItsOldAddress(t *testing.T) {
+	quick.SkipHeavy(t)
+	w := clustertest.Start(t, localcluster.Options{Nodes: 1})
+	w.Node(1).Kill()
+	if err := w.Restart(w.WaitContext(10*time.Second), w.Node(1)); err != nil {
+		t.Fatal(err)
+	}
+	said, code := w.Run("multicall", "starling.ping", "--timeout", "30s", "--socket", w.Node(1).Socket())
+	if code != 0 {
+		t.Errorf("a call to all nodes ends with code %d:\n%s", code, said)
+	}
 }
