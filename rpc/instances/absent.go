@@ -31,12 +31,15 @@ func (t *Table) noteAbsent(now time.Time) {
 func (t *Table) HasAbsent() bool { return len(t.absent) > 0 }
 
 // MayServe reports whether nothing shows that an instance has ended. The table need not have it.
+//
+// It is asked about a sidecar that has stopped during a call. A presumption is not enough then, because the nodes that
+// could dispute it have replied before that stop.
 func (t *Table) MayServe(now time.Time, name string) bool {
 	i := t.byName[name]
 	if i == nil {
 		return !t.Roll.HasEnded(name)
 	}
-	return i.Member == nil || i.mayServe(now) || i.hasLivingLater()
+	return i.Member == nil || i.mayServe(now) || i.hasLivingLater() || (i.isPresumed() && i.leavesApplication())
 }
 
 func (i *Instance) mayServe(now time.Time) bool {

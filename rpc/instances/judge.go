@@ -93,10 +93,23 @@ func (t *Table) factsOf(now time.Time, f *Failure) facts {
 		notice = leavingAfterExit
 	}
 	status := f.After.status()
+	if status == living && f.mayHideUndo(source) {
+		notice = noNotice
+	}
 	if status == down && t.IsCutOff && !f.After.isRetired {
 		status = living // as far as this node knows
 	}
 	return source | status | notice | t.resultOf(now, f, code)
+}
+
+// mayHideUndo reports whether the last news of a silent sidecar was a drain during which its application still ran.
+//
+// An operator drains a node, the caller loses its way there, and the operator undoes the drain. So silence ends such an
+// instance only when its sidecar is down.
+func (f *Failure) mayHideUndo(source facts) bool {
+	c := f.After.condition()
+	isSilent := f.Verdict == "lost" || f.Verdict == "unreachable"
+	return isSilent && c.Serves() && !c.Leaves && source&(listed|unlisted) != 0 && !f.After.isReplaced
 }
 
 // code returns why the sidecar did not pass the request on, or an empty string.

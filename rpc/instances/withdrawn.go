@@ -120,8 +120,10 @@ func (t *Table) Presumed(prefix uint32) *Instance {
 	if m == nil {
 		return nil
 	}
-	if i := t.byName[m.Entry.Name]; i.Member == m && i.isWithdrawn && i.Record == nil && !i.isRetired {
+	if i := t.byName[m.Entry.Name]; i.Member == m && i.isPresumed() {
 		return i
 	}
 	return nil
 }
+
+func (i *Instance) isPresumed() bool { return i.isWithdrawn && i.Record == nil && !i.isRetired }
