@@ -13,6 +13,8 @@ const (
 	peersMax = 5
 	// dialsMax is the number of contacts that it dials at once.
 	dialsMax = 3
+	// silentDialTime is the time in which it gives up on as many silent contacts, and turns to the next ones.
+	silentDialTime = 3 * time.Second
 	// retryMax is the longest time between two attempts at a silent address: the manual's minute, with some jitter.
 	retryMax = 75 * time.Second
 )
@@ -28,7 +30,7 @@ type contact struct {
 func (w *world) contactOf(a, b *machine) *contact {
 	pair := [2]int{a.id, b.id}
 	if w.contacts[pair] == nil {
-		w.contacts[pair] = &contact{since: time.Now()}
+		w.contacts[pair] = &contact{since: w.silentSince(a, b)}
 	}
 	c := w.contacts[pair]
 	isOpen := a.reaches(&b.facts) && (c.isOpen || w.hasAddress(a, b) || w.hasAddress(b, a))
@@ -52,6 +54,17 @@ func (w *world) contactOf(a, b *machine) *contact {
 	return c
 }
 
+// silentSince returns since when the address of a new machine has not answered an older one.
+func (w *world) silentSince(fresh, older *machine) time.Time {
+	for _, former := range slices.Backward(w.all[:fresh.id]) {
+		c := w.contacts[[2]int{max(former.id, older.id), min(former.id, older.id)}]
+		if former.ip == fresh.ip && c != nil && !c.isOpen {
+			return c.since
+		}
+	}
+	return time.Now()
+}
+
 // retryTime returns how long a sidecar can take for its next attempt at an address that has been silent since some
 // time. Nothing shows it that a cut has ended or that the other one has started, and it must not dial dead addresses
 // all the time. So it may back off, and wait about as long as it has failed. Its first attempt is immediate.
@@ -62,21 +75,21 @@ func (w *world) retryTime(m, to *machine, silentSince time.Time) time.Duration {
 		return retryMax
 	}
 	failedFor := min(time.Since(silentSince), time.Since(m.startedAt))
-	if failedFor == 0 && !w.mayWasteFirstDials(m) {
-		return 0
+	wasted := time.Duration(w.silentContacts(m)/dialsMax) * silentDialTime
+	if failedFor == 0 && len(w.slots) <= peersMax+1 { // otherwise the contacts that it dials first can be full
+		return wasted
 	}
-	return min(max(failedFor, time.Second/5)*5/4+time.Second, retryMax)
+	return min(max(failedFor, time.Second/5)*5/4+time.Second+wasted, retryMax)
 }
 
-// mayWasteFirstDials reports whether all contacts that a new sidecar dials at once can be full, or silent.
-func (w *world) mayWasteFirstDials(m *machine) bool {
-	silent := 0
+// silentContacts returns the number of contacts at which a sidecar can waste a dial.
+func (w *world) silentContacts(m *machine) (silent int) {
 	for _, ip := range m.contacts {
 		if !slices.ContainsFunc(w.all, func(other *machine) bool { return other.ip == ip && other.reaches(&m.facts) }) {
 			silent++
 		}
 	}
-	return len(w.slots) > peersMax+1 || silent >= dialsMax
+	return silent
 }
 
 // noteMeetings ends the backoff between a caller and the machines that ran its call, because these have connected.

@@ -72,7 +72,11 @@ func (w *world) lists(c *call, m *machine) func(*moment) bool {
 func (w *world) excuse(c *call, m *machine) kind {
 	before, isHeard := w.viewOf(c, c.began)[m.id]
 	after := w.viewOf(c, c.ended)[m.id]
-	wasDrained := func(n news) bool { return c.began.at.Sub(n.drainedAt) <= staleTime+downTime }
+	noticeTime := downTime
+	if w.isAlone(c) {
+		noticeTime = aloneDownTime
+	}
+	wasDrained := func(n news) bool { return c.began.at.Sub(n.drainedAt) <= staleTime+noticeTime }
 	isDrain := wasDrained(before) || wasDrained(after)
 	hasSelector := w.has(selectServing | selectGroup)
 	switch {
@@ -115,6 +119,12 @@ func (w *world) excuse(c *call, m *machine) kind {
 	default:
 		return ""
 	}
+}
+
+// isAlone reports whether the caller reaches no other machine at the start of a call.
+func (w *world) isAlone(c *call) bool {
+	caller := &c.began.machines[c.from]
+	return !slices.ContainsFunc(c.began.machines, func(f facts) bool { return f.id != c.from && f.reaches(caller) })
 }
 
 // excuseWorker judges a machine on which only some processes ran a call. A publish keeps its place in the order, so it
