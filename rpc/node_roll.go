@@ -191,7 +191,7 @@ func (s *Service) sendRoll(ctx context.Context, send roll.Send) {
 		var reply roll.Message
 		if api.Succeeded(v) && json.Unmarshal(v.GetPayload().GetData(), &reply) == nil {
 			silent = slices.DeleteFunc(silent, func(id peer.ID) bool { return id.String() == v.GetNodeId() })
-			s.rolls.update(func(k *roll.Keeper) { k.Answered(time.Now(), s.mesh.Roster(), send.Message, reply) })
+			s.rolls.update(func(k *roll.Keeper) { k.Receive(time.Now(), s.mesh.Roster(), reply) })
 		}
 	}
 	for _, id := range silent {

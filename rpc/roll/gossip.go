@@ -30,7 +30,7 @@ type Send struct {
 type gossip struct {
 	isGreeted map[peer.ID]bool // by neighbor
 	news      map[string]bool  // the names of the lines that the greeted neighbors lack
-	hasEnds   bool             // a neighbor has answered WantsEnds
+	hasAsked  bool             // for the ends, and that has not failed
 }
 
 func newGossip() gossip { return gossip{isGreeted: map[peer.ID]bool{}, news: map[string]bool{}} }
@@ -71,12 +71,13 @@ func (k *Keeper) Sends(s *Situation, neighbors []peer.ID) (sends []Send) {
 		sends = appendSend(sends, fresh, Message{Lines: k.selected(isWanted)})
 	}
 	all := slices.Concat(greeted, fresh)
-	if len(all) > 0 && !g.hasEnds && !k.isList {
+	if len(all) > 0 && !g.hasAsked && !k.isList {
+		g.hasAsked = true
 		oldest := slices.MinFunc(all, func(a, b peer.ID) int {
 			return int(int64(roster.Get(a).Entry.Started) - int64(roster.Get(b).Entry.Started))
 		})
 		// A neighbor that has started with this node has seen no more ends than this one.
-		if g.hasEnds = k.started.Sub(time.UnixMilli(int64(roster.Get(oldest).Entry.Started))) < time.Minute; !g.hasEnds {
+		if k.started.Sub(time.UnixMilli(int64(roster.Get(oldest).Entry.Started))) >= time.Minute {
 			sends = appendSend(sends, []peer.ID{oldest}, Message{WantsEnds: true})
 		}
 	}
@@ -100,19 +101,14 @@ func appendSend(sends []Send, to []peer.ID, m Message) []Send {
 // Failed notes that a neighbor has not answered, so it gets everything again.
 func (k *Keeper) Failed(id peer.ID, m Message) {
 	delete(k.gossip.isGreeted, id)
+	k.gossip.hasAsked = k.gossip.hasAsked && !m.WantsEnds
 	for _, l := range m.Lines {
 		k.gossip.news[l.Name] = k.gossip.news[l.Name] || l.HasEnded
 	}
 	maps.DeleteFunc(k.gossip.news, func(_ string, isNews bool) bool { return !isNews })
 }
 
-// Answered takes the reply of a neighbor to a message.
-func (k *Keeper) Answered(now time.Time, roster *protocol.Roster, asked, reply Message) {
-	k.gossip.hasEnds = k.gossip.hasEnds || asked.WantsEnds
-	k.Receive(now, roster, Message{Lines: reply.Lines})
-}
-
-// Receive takes the message of a neighbor, and returns the reply.
+// Receive takes the message or the reply of a neighbor, and returns the reply to a message.
 func (k *Keeper) Receive(now time.Time, roster *protocol.Roster, m Message) (reply Message) {
 	for _, l := range m.Lines {
 		l.IsListed = false // lists differ between nodes

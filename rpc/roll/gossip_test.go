@@ -109,6 +109,25 @@ func TestANeighborThatHasNotAnsweredGetsTheLinesAgain(t *testing.T) {
 	}
 }
 
+// The answer can have megabytes. On a slow link, further requests would keep each one from arriving in time.
+func TestANodeAsksForTheEndsAgainOnlyAfterAFailure(t *testing.T) {
+	w := newWorld(t)
+	a := w.start("a")
+	w.now = w.now.Add(time.Hour)
+	b := w.start("b")
+	s, neighbors := b.sees(a.self), []peer.ID{a.self.Entry.ID}
+	question := b.Sends(s, neighbors)[0].Message
+	if again := b.Sends(s, neighbors); again != nil {
+		t.Errorf("it sends %v while the answer is on its way", again)
+	}
+
+	b.Failed(neighbors[0], question)
+
+	if again := b.Sends(s, neighbors); len(again) != 1 || !again[0].Message.WantsEnds {
+		t.Errorf("got %v, want a request for the ends", again)
+	}
+}
+
 func TestASidecarOfThePreviousReleaseGetsNothing(t *testing.T) {
 	w := newWorld(t)
 	a, _ := rememberingX(w)

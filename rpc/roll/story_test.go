@@ -127,7 +127,7 @@ func chain(nodes []*node, others ...*protocol.Member) (lines int) {
 			for _, send := range n.Sends(s, neighbors) {
 				for _, id := range send.To {
 					reply := byID[id].Receive(s.Now, byID[id].roster, send.Message)
-					n.Answered(s.Now, n.roster, send.Message, reply)
+					n.Receive(s.Now, n.roster, reply)
 					lines += len(send.Message.Lines) + len(reply.Lines)
 					isQuiet = false
 				}
