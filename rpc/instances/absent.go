@@ -19,12 +19,23 @@ func (t *Table) noteAbsent(now time.Time) {
 			next := t.holders().SuccessorOf(m)
 			i.isAbsent = i.mayServe(now) && (next == nil || next.Doubtful) && !isUnsampled(i)
 		}
+		i.isAbsent = i.isAbsent || t.isSlipping(now, i)
 		if i.isAbsent {
 			t.absent = append(t.absent, i)
 		}
 	}
 	t.absent = append(t.absent, t.unresolved...)
 	slices.SortFunc(t.absent, byName)
+}
+
+// isSlipping reports whether the overlay has stopped calling an instance, and the roll does not stand in for it yet.
+//
+// A sidecar restarts, and hears of the other members. One of them fails before the two have spoken, so the overlay
+// doubts that it has existed. The roll has recorded it, but notices the doubt only a moment later.
+func (t *Table) isSlipping(now time.Time, i *Instance) bool {
+	m := i.Member
+	return m != nil && m.WasCalled && !m.Superseded && !t.Roll.HasEnded(i.Name) && i.witness() != nil &&
+		!i.IsListed() && now.Sub(m.Since) < restart.Arrival && i.mayServe(now)
 }
 
 // HasAbsent reports whether a call can leave out an instance, now or later.
@@ -74,7 +85,7 @@ func (i *Instance) hasNeverServed(countsSubscribers bool) bool {
 // leftOutFrom returns when calls begin to leave out an absent instance. Until then, they report it or wait for it.
 func (t *Table) leftOutFrom(i *Instance) time.Time {
 	switch m := i.Member; {
-	case m != nil && m.Status != protocol.StatusLeft:
+	case m != nil && m.Status != protocol.StatusLeft && !m.Doubtful:
 		return m.Since.Add(protocol.RecentlyDown)
 	case t.isExpected[m]:
 		return m.Since.Add(restart.Return)

@@ -46,6 +46,7 @@ type record struct {
 
 	returned   time.Time // when this node learned about the present incarnation, if it is not the first one; see settle.go
 	introduced time.Time // when a peer introduced it; zero: it certainly exists, see newcomer.go
+	wasCalled  bool      // it was a target of calls before its status changed
 	believed   bool      // it was doubtful until Believe
 	waits      bool      // does not count as a member yet; is in newcomers.waiting
 

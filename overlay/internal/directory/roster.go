@@ -87,6 +87,7 @@ func (d *Directory) newMember(r *record) *protocol.Member {
 		Since: d.last.Add(-r.statusAge(d.last)), // correct even if the wall clock was changed since
 		Down:  r.down, Why: why, Heard: r.heard, Accused: r.exportOpinions(), Superseded: d.isSuperseded(r), Doubtful: r.isDoubtful(), Unconfirmed: r.waits,
 		Readmitted: r.readmitted, Second: d.isSecond(r), Believed: r.believed, Unique: d.isUnique(r),
+		WasCalled: r.wasCalled && r.isDoubtful(),
 		HasExited: r.status == protocol.StatusDown && r.refusedIn == r.entry.Incarnation,
 	}
 }

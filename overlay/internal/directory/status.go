@@ -56,6 +56,7 @@ func (d *Directory) setStatus(now time.Time, r *record, status protocol.Status) 
 	// A hostile node can invent members (newcomer.go). A member is real if it becomes alive again, or if it has stayed
 	// alive long enough for others to probe it.
 	hasLasted := r.status == protocol.StatusAlive && !r.waits && now.Sub(r.introduced) >= doubtFor
+	r.wasCalled = r.wasCalled || (r.status == protocol.StatusAlive && !r.waits && now.After(r.introduced))
 	if status == protocol.StatusAlive || hasLasted {
 		r.introduced = time.Time{}
 	}
