@@ -35,8 +35,9 @@ func (t *Table) noteWithdrawn(now time.Time) {
 		wasListed := i.condition().WasListed
 		if r := i.Record; r != nil {
 			// A machine boots again, and its sidecar stops before the list has it again. The list has dropped only
-			// the sidecar before it.
-			isNewer := r.WithdrawnAt.After(startOf(m)) || (wasListed && t.List.At.After(startOf(m)))
+			// the sidecar before it, even if this node has read that after the boot.
+			hadIt := r.Since.After(startOf(m)) || r.WithdrawnAt.Sub(startOf(m)) > protocol.RecentlyDown
+			isNewer := hadIt || (wasListed && t.List.At.After(startOf(m)))
 			i.isWithdrawn = r.Withdrawn && isNewer && !isSample
 			i.isDropped = i.isWithdrawn
 			t.NeedsNewerList = t.NeedsNewerList || (r.Withdrawn && wasListed && !isNewer && !m.TakesPart())
