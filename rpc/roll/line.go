@@ -40,14 +40,13 @@ type Line struct {
 }
 
 // lineOf returns the line of an instance that has not ended.
-func lineOf(last, witness *protocol.Member) Line {
+func lineOf(last, witness *protocol.Member, wasListed bool) Line {
 	e := last.Entry
 	l := Line{
 		ID: e.ID, Name: e.Name, Started: e.Started, Incarnation: e.Incarnation, Version: e.Version,
 		Addrs: e.Addrs, Zone: e.Zone, Tags: protocol.TagMap(e.Tags), Methods: witness.Entry.Handlers,
 		Groups: witness.Entry.Groups, OnlySubscribes: protocol.ConditionOf(witness).OnlySubscribes,
-		HasLeft: last.Status == protocol.StatusLeft, WasListed: protocol.ConditionOf(last).WasListed,
-		SeesSamples: e.Condition.SeesSamples,
+		HasLeft: last.Status == protocol.StatusLeft, WasListed: wasListed, SeesSamples: e.Condition.SeesSamples,
 	}
 	if !last.TakesPart() {
 		l.Since = last.Since

@@ -84,13 +84,13 @@ func (k *Keeper) follow(s *Situation, st instances.Standing, isNeeded bool) {
 		old.matters = true
 		k.followAbsent(s, old, st)
 	case old != nil && !m.TakesPart() && old.place().Compare(instances.EndOf(m.Entry)) > 0:
-	case old != nil && old.describes(st):
+	case old != nil && old.describes(st) && old.WasListed == k.wasListed(old, st):
 		old.last = m
 		if old.recalled != nil {
 			k.followAbsent(s, old, st)
 		}
 	case st.Witness != nil:
-		l := k.put(lineOf(m, st.Witness))
+		l := k.put(lineOf(m, st.Witness, k.wasListed(old, st)))
 		l.last, l.IsListed = m, st.IsListed
 		if old != nil && old.isSaved && old.ID == l.ID && !m.TakesPart() {
 			l.isSaved, l.IsListed = true, old.IsListed || st.IsListed
@@ -110,8 +110,25 @@ func (l *line) describes(st instances.Standing) bool {
 	isSame = isSame && was.Incarnation == now.Incarnation && (l.recalled != nil || l.IsListed == st.IsListed)
 	return isSame && slices.Equal(was.Tags, now.Tags) && slices.Equal(was.Addrs, now.Addrs) &&
 		slices.Equal(l.Methods, st.Witness.Entry.Handlers) && slices.Equal(l.Groups, st.Witness.Entry.Groups) &&
-		l.OnlySubscribes == protocol.ConditionOf(st.Witness).OnlySubscribes &&
-		l.WasListed == protocol.ConditionOf(st.Last).WasListed && l.SeesSamples == now.Condition.SeesSamples
+		l.OnlySubscribes == protocol.ConditionOf(st.Witness).OnlySubscribes && l.SeesSamples == now.Condition.SeesSamples
+}
+
+// wasListed returns Line.WasListed. old can be nil.
+//
+// An operator gives a new machine its list first. Its sidecar stops, and the others restart with their old lists, which
+// seem to have dropped it. So a node does not take the word of a living member that its own list has never had, unless
+// the member is so much older that the list can have dropped it before this node's start.
+func (k *Keeper) wasListed(old *line, st instances.Standing) bool {
+	if !protocol.ConditionOf(st.Last).WasListed {
+		return false
+	}
+	if !k.isList || st.IsListed || k.started.Sub(time.UnixMilli(int64(st.Last.Entry.Started))) > protocol.RecentlyDown {
+		return true
+	}
+	if old == nil {
+		return !st.Last.TakesPart() // its line was removed when the list dropped it
+	}
+	return old.WasListed || old.IsListed
 }
 
 // followAbsent looks for the evidence that the table cannot have, because it lies before the start of this process.
