@@ -45,6 +45,9 @@ func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
 		}
 		if i := table.Named(name); i != nil && i.Member != nil {
 			v.Verdict, _ = i.Absence(now)
+			if i.Member.TakesPart() { // a new sidecar has joined, which a call to all members can have reached
+				v.Executed, v.Stage = protocol.ExecutedMaybe, protocol.StageSent
+			}
 		}
 		s.resultLocked(&v, &planner.Judgment{State: instances.Serving})
 	}
