@@ -80,6 +80,8 @@ func (w *world) excuse(c *call, m *machine) kind {
 	isDrain := wasDrained(before) || wasDrained(after)
 	hasSelector := w.has(selectServing | selectGroup)
 	switch {
+	case (hasSelector || m.runsOf(c) > 0) && w.isReconnecting(c, m) && w.hasStartedInStall(c, m):
+		return joining
 	case m.runsOf(c) > 0:
 		return w.excuseWorker(c, m)
 	case hasSelector && w.mayLookIdle(c, m):
@@ -159,6 +161,16 @@ func (w *world) mayLookIdle(c *call, m *machine) bool {
 // isReconnecting reports whether a call overlaps the time in which the workers of a machine connect to its sidecar.
 func (w *world) isReconnecting(c *call, m *machine) bool {
 	return c.began.at.Sub(c.ended.machines[m.id].runsSince) < reconnectTime
+}
+
+// hasStartedInStall reports whether each process that a call has missed on a machine began to serve while its sidecar
+// stalled, and so has never been able to register.
+func (w *world) hasStartedInStall(c *call, m *machine) bool {
+	return !slices.ContainsFunc(c.began.machines[m.id].serving, func(p *process) bool {
+		return p.runsOf(c) == 0 && !w.always(p.admittedAt, p.admittedAt, func(at *moment) bool {
+			return m.id < len(at.machines) && at.machines[m.id].isStalled
+		})
+	})
 }
 
 // isFirstSinceForget reports whether a machine has had no other sidecar than that of a call since it was forgotten.
