@@ -223,7 +223,15 @@ func (w *world) mayBeStale(v view, m *machine, at, read time.Time) bool {
 	}
 	isRecent := last.end == returned && at.Sub(last.at) <= staleTime
 	// A drain is the operator's word that the machine is off for good, whatever the kind of list.
-	return (w.discovery == byDNS || !last.drainedAt.IsZero()) && isRecent && !w.isDropped(m, last.at, read)
+	return (w.discovery == byDNS || !last.drainedAt.IsZero()) && isRecent && !w.isSeenDropped(m, last.at, read)
+}
+
+// isSeenDropped is like isDropped, but the list must have lacked the machine for so long that each sidecar has read it.
+func (w *world) isSeenDropped(m *machine, from, to time.Time) bool {
+	lacks := func(at *moment) bool { return !slices.Contains(at.records, m.ip) }
+	return w.isDropped(m, from, to) && w.sometime(from, to, func(at *moment) bool {
+		return lacks(at) && w.always(at.at.Add(time.Nanosecond), at.at.Add(w.listTime()), lacks)
+	})
 }
 
 // looksDropped reports whether DNS lacks a machine that it has had, and the caller has no reason to doubt that: its
