@@ -24,8 +24,10 @@ func (t *Table) noteWithdrawn(now time.Time) {
 		hasAll = hasAll && (i.IsListed() || i.Member == nil || !i.Member.TakesPart())
 	}
 	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
-	// If none does yet, but the user expects samples, only a result with all living members can be whole.
-	isSample := (t.othersSeeSamples || (t.List.MaySample && !hasAll)) && !t.List.IsSample
+	// If none does yet, but the user expects samples, only a result with all living members can be whole. Each sample
+	// has them all if the node is alone, so it must also have had the time to see a record come back.
+	isNew := self != nil && now.Sub(startOf(self)) < protocol.RecentlyDown
+	isSample := (t.othersSeeSamples || (t.List.MaySample && (!hasAll || isNew))) && !t.List.IsSample
 	isReliable := !isSample && !t.List.IsSample && t.List.Failing == ""
 	for _, i := range t.byName {
 		m := i.Member
