@@ -124,6 +124,25 @@ func (s *sidecar) exchange(send func(io.Writer)) (int, string) {
 	return resp.StatusCode, string(text)
 }
 
+// HTTP requires the header, and it shows a program the clock that expires its entries.
+func TestAResponseHasADate(t *testing.T) {
+	conn, err := dial(t.Context(), newSidecar(t).socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_, _ = io.WriteString(conn, "POST /starling.v1.MembershipService/GetStatus HTTP/1.1\r\nHost: x\r\n"+
+		"Content-Length: 2\r\nContent-Type: application/json\r\n\r\n{}")
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if _, err := http.ParseTime(resp.Header.Get("Date")); err != nil || resp.StatusCode != http.StatusOK {
+		t.Errorf("HTTP %d: %v", resp.StatusCode, err)
+	}
+}
+
 func TestErrorsOfTheHTTPRequestAreJSON(t *testing.T) {
 	s := newSidecar(t)
 	for _, c := range []struct{ request, contentType, contains string }{

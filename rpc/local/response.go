@@ -28,9 +28,8 @@ type response struct {
 func (w *response) Write(p []byte) (int, error) {
 	_ = w.conn.SetWriteDeadline(time.Now().Add(w.partTime)) // every connection has deadlines
 	if w.pending != nil {
-		// Neither means anything on a local socket, and a simple client spends more time on headers than on the body.
+		// It means nothing on a local socket, and a simple client spends more time on headers than on the body.
 		delete(w.Header(), "Accept-Encoding")
-		w.Header()["Date"] = nil
 		buffer := bufio.NewWriterSize(w.ResponseWriter, min(w.pending.Size(), fillBuffer))
 		w.pending.Fill(buffer)
 		w.pending = nil
