@@ -9,6 +9,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/beat"
 	"github.com/starlingmesh/starling/internal/base/chance"
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/overlay"
 	"github.com/starlingmesh/starling/overlay/peer"
@@ -73,7 +74,7 @@ const (
 // probeVacancies looks for new processes at the addresses of members that have ended. A node without discovery sources, such as the first
 // one of a cluster, cannot find the others after a restart.
 func (n *Node) probeVacancies(ctx context.Context) error {
-	random := chance.From(ctx).For("vacancies").Rand()
+	random, began := chance.From(ctx).For("vacancies").Rand(), time.Now()
 	for {
 		select {
 		case <-beat.Next(ctx, vacancyEvery):
@@ -81,6 +82,9 @@ func (n *Node) probeVacancies(ctx context.Context) error {
 			return nil
 		}
 		var open []protocol.Contact
+		if time.Since(began) < restart.Arrival {
+			open = absentContacts(n.calls.Instances())
+		}
 		for _, v := range n.finder.Vacancies() {
 			if !errors.Is(v.DialErr, discovery.ErrLedBack) && !hasReplied(v.DialErr) {
 				open = append(open, protocol.Contact{Addrs: v.Addrs})

@@ -11,6 +11,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/life"
 	"github.com/starlingmesh/starling/node/health"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // The only seed of a cluster learns nothing from its sources after a restart. The others look for it at its old
@@ -53,4 +54,17 @@ func (n *Node) recall(ctx context.Context, saved [][]string) {
 		searched.Recalled = append(searched.Recalled, protocol.Contact{Addrs: addrs})
 	}
 	n.mesh.Submit(searched)
+}
+
+// absentContacts returns the addresses of the instances that only the roll has.
+//
+// All sidecars restart, and the seeds come last. The others have been dialing them in vain, with growing pauses. Until
+// their next attempt, the calls of the seeds would fail for these instances.
+func absentContacts(table *instances.Table) (contacts []protocol.Contact) {
+	for _, m := range table.Roll.Recalled {
+		if i := table.Named(m.Entry.Name); i != nil && i.Member == m && !i.IsListed() && len(m.Entry.Addrs) > 0 {
+			contacts = append(contacts, protocol.Contact{Addrs: m.Entry.Addrs})
+		}
+	}
+	return contacts
 }
