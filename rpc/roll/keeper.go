@@ -31,8 +31,13 @@ type Keeper struct {
 	sawSamples bool             // see instances.Roll
 	isList     bool             // a complete list is the roll
 
-	gossip    gossip
-	learnedAt map[peer.ID]time.Time // of each member, see Witness
+	gossip gossip
+
+	// See Witness.
+	learnedAt  map[peer.ID]time.Time // of each member
+	wasAbsent  map[string]bool       // by name, at the last observation
+	returned   *protocol.Member
+	returnedAt time.Time
 }
 
 // line is a Line, and what only this node knows about it.

@@ -273,9 +273,16 @@ func TestAReplyNamesTheNewestMemberThatOthersCanKnowAndAnAbsentInstance(t *testi
 	if got := witness.Known(w.now, table); got != want || !witness.IsDue {
 		t.Errorf("got %+v, due: %t; want %+v, and another look", got, witness.IsDue, want)
 	}
-	a.sees(w.sidecar(absent.Entry.Name, absent.Entry.Handlers...))
-	if got := witness.Known(w.now, table); got.Absent != 0 {
-		t.Error("a reply names an instance as absent that has just returned")
+	next := w.sidecar(absent.Entry.Name, absent.Entry.Handlers...)
+	a.sees(next)
+	if got := witness.Known(w.now, table); got.Absent != next.Entry.ID.Prefix() {
+		t.Errorf("got %+v, want the new sidecar of the instance that has just returned", got)
+	}
+	witness = a.Witness(w.now, a.roster)
+	for after, want := range map[time.Duration]uint32{time.Second: next.Entry.ID.Prefix(), 2 * time.Second: 0} {
+		if got := witness.Known(w.now.Add(after), table); got.Absent != want {
+			t.Errorf("%v after the return: got %+v, want %d", after, got, want)
+		}
 	}
 }
 

@@ -16,6 +16,9 @@ type Witness struct {
 	Newest    *protocol.Member   // nil: none
 	LearnedAt time.Time          // of Newest
 	absent    []*protocol.Member // the instances that a caller may not count, sorted by name
+	// returned is the last new sidecar of an instance that only the roll had, or nil.
+	returned   *protocol.Member
+	returnedAt time.Time
 	// IsDue means that a newer member will soon be old enough.
 	IsDue bool
 }
@@ -29,6 +32,9 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 		// and would hide the one that has joined meanwhile.
 		at := cmp.Or(before[m.Entry.ID], m.Since)
 		k.learnedAt[m.Entry.ID] = at
+		if k.wasAbsent[m.Entry.Name] && m.TakesPart() && before[m.Entry.ID].IsZero() {
+			k.returned, k.returnedAt = m, now
+		}
 		switch {
 		case !m.TakesPart() || m.Doubtful || m.Second || m.Entry.ID == roster.Self:
 		case now.Sub(at) < restart.Notice:
@@ -38,7 +44,11 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 			w.Newest, w.LearnedAt = m, at
 		}
 	}
+	w.returned, w.returnedAt, k.wasAbsent = k.returned, k.returnedAt, map[string]bool{}
 	for _, l := range k.lines { // any order: they are sorted below
+		if l.matters && !l.isSelf(roster) {
+			k.wasAbsent[l.Name] = true
+		}
 		// This node's list has not had it since its start, so a node that takes it for dropped is wrong.
 		isDisputed := k.isList && l.recalled != nil && l.last != nil && !l.IsListed &&
 			time.UnixMilli(int64(l.last.Entry.Started)).After(k.started)
@@ -57,12 +67,19 @@ func (l *line) isSelf(roster *protocol.Roster) bool {
 }
 
 // Known returns the Witness for a reply. present returns the newest table, in which an absent instance can be back.
+//
+// All sidecars restart, and one has an empty disk. Its first call waits here for the workers, and meanwhile another
+// instance returns. That one seems new, but has served throughout the call. So replies name it for as long as that wait.
 func (w *Witness) Known(now time.Time, present func() *instances.Table) (known protocol.Known) {
 	if len(w.absent) > 0 {
 		table := present()
 		if at := slices.IndexFunc(w.absent, func(m *protocol.Member) bool { return !isBack(now, table, m) }); at >= 0 {
 			known.Absent = w.absent[at].Entry.ID.Prefix()
+		} else if last := w.absent[0].Entry; table.Roster.Get(last.ID) == nil { // before the next observation
+			known.Absent = table.Named(last.Name).Member.Entry.ID.Prefix()
 		}
+	} else if w.returned != nil && now.Sub(w.returnedAt) < restart.Reconnect+restart.Notice {
+		known.Absent = w.returned.Entry.ID.Prefix()
 	}
 	if w.Newest != nil {
 		known.Newest = w.Newest.Entry.ID.Prefix()
