@@ -36,6 +36,9 @@ func (w *world) contactOf(a, b *machine) *contact {
 	isOpen := a.reaches(&b.facts) && (c.isOpen || w.hasAddress(a, b) || w.hasAddress(b, a))
 	if isOpen != c.isOpen {
 		wait := contactTime + min(w.retryTime(a, b, c.since), w.retryTime(b, a, c.since))
+		if w.awaitsName(a) || w.awaitsName(b) {
+			wait += downTime
+		}
 		if a.isStopping || b.isStopping { // a sidecar that stops lets no other one join
 			wait += retryMax
 		}
@@ -52,6 +55,14 @@ func (w *world) contactOf(a, b *machine) *contact {
 		b.hasMet = true
 	}
 	return c
+}
+
+// awaitsName reports whether a machine has the name of one that has just lost its power. Until that one is down,
+// nothing distinguishes the new one from a second process with the name.
+func (w *world) awaitsName(m *machine) bool {
+	return slices.ContainsFunc(w.all[:m.id], func(former *machine) bool {
+		return former.name == m.name && former.ip != m.ip && !former.saysEnd && time.Since(former.offSince) < downTime
+	})
 }
 
 // silentSince returns since when the address of a new machine has not answered an older one.

@@ -131,8 +131,12 @@ func (w *world) isAlone(c *call) bool {
 
 // excuseWorker judges a machine on which only some processes ran a call. A publish keeps its place in the order, so it
 // cannot wait for a worker that has not connected to a new sidecar yet. In the twin, that worker has exited.
+// The sidecar of a node that is alone is ready before all workers have found it, and cannot know of those that have
+// never had one.
 func (w *world) excuseWorker(c *call, m *machine) kind {
-	if w.has(withTopic) && w.isReconnecting(c, m) {
+	hadSidecar := func(p *process) bool { return p.sidecar != 0 }
+	isFirst := w.isAlone(c) && !slices.ContainsFunc(c.began.machines[m.id].serving, hadSidecar)
+	if (w.has(withTopic) || isFirst) && w.isReconnecting(c, m) {
 		return joining
 	}
 	return ""

@@ -57,10 +57,13 @@ func (w *world) isFine(c *call, m *machine) bool {
 	refuses := func(at *moment) bool {
 		return exists(at) && at.machines[m.id].isDrained && len(at.machines[m.id].serving) > 0
 	}
+	stopsEarly := func(at *moment) bool {
+		return exists(at) && at.machines[m.id].isStopping && at.at.Sub(at.machines[m.id].startedAt) < reconnectTime
+	}
 	lastHandler := c.began.at.Add(-2 * handlerTime) // an application that stops keeps its port until then
 	early, late := c.began.at.Add(-restartTime), deadline.Add(-spareTime)
 	return (w.always(late, deadline, isReady) || w.always(late, deadline, isGone)) && w.always(early, early, wasFine) &&
-		!w.sometime(lastHandler, c.ended.at, refuses)
+		!w.sometime(lastHandler, c.ended.at, refuses) && !w.sometime(early, c.ended.at, stopsEarly)
 }
 
 // isLonely reports whether no other machine has run a call, and the caller's list lacks it or has others.
