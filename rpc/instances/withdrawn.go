@@ -19,15 +19,17 @@ type Removal struct {
 // noteWithdrawn decides what a complete list shows about the members that it lacks.
 func (t *Table) noteWithdrawn(now time.Time) {
 	self := t.Roster.Get(t.Roster.Self)
-	hasAll := self == nil || self.TakesPart()
+	hasAll, areNew := self == nil || self.TakesPart(), true
 	for _, i := range t.byName {
-		hasAll = hasAll && (i.IsListed() || i.Member == nil || !i.Member.TakesPart())
+		if m := i.Member; m != nil && m.TakesPart() {
+			hasAll = hasAll && i.IsListed()
+			areNew = areNew && now.Sub(startOf(m)) < protocol.RecentlyDown
+		}
 	}
 	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
-	// If none does yet, but the user expects samples, only a result with all living members can be whole. Each sample
-	// has them all if the node is alone, so it must also have had the time to see a record come back.
-	isNew := self != nil && now.Sub(startOf(self)) < protocol.RecentlyDown
-	isSample := (t.othersSeeSamples || (t.List.MaySample && (!hasAll || isNew))) && !t.List.IsSample
+	// If none does yet, but the user expects samples, only a result with all living members can be whole. A sample can
+	// have them all after a joint restart, so one of them must also have had the time to see a record come back.
+	isSample := (t.othersSeeSamples || (t.List.MaySample && (!hasAll || areNew))) && !t.List.IsSample
 	isReliable := !isSample && !t.List.IsSample && t.List.Failing == ""
 	for _, i := range t.byName {
 		m := i.Member
