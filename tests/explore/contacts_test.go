@@ -39,9 +39,6 @@ func (w *world) contactOf(a, b *machine) *contact {
 		if w.awaitsName(a) || w.awaitsName(b) {
 			wait += downTime
 		}
-		if a.isStopping || b.isStopping { // a sidecar that stops lets no other one join
-			wait += retryMax
-		}
 		*c = contact{since: time.Now(), isOpen: isOpen, settlesAt: time.Now().Add(wait)}
 		if isOpen {
 			w.after(wait, func() { w.record() })
@@ -49,6 +46,9 @@ func (w *world) contactOf(a, b *machine) *contact {
 	}
 	if !isOpen {
 		return nil
+	}
+	if (a.isStopping || b.isStopping) && time.Now().Before(c.settlesAt) { // a sidecar that stops lets no other one join
+		c.settlesAt = time.Now().Add(retryMax)
 	}
 	if time.Since(c.since) > 0 {
 		a.hasMet = true

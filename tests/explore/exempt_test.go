@@ -230,7 +230,7 @@ func (w *world) mayBeStale(v view, m *machine, at, read time.Time) bool {
 	return (w.discovery == byDNS || !last.drainedAt.IsZero()) && isRecent && !w.isSeenDropped(m, last.at, read)
 }
 
-// isSeenDropped is like isDropped, but the list must have lacked the machine for so long that each sidecar has read it.
+// isSeenDropped is like isDropped, but the list must have lacked the machine until each sidecar has read it.
 func (w *world) isSeenDropped(m *machine, from, to time.Time) bool {
 	lacks := func(at *moment) bool { return !slices.Contains(at.records, m.ip) }
 	return w.isDropped(m, from, to) && w.sometime(from, to, func(at *moment) bool {
