@@ -58,8 +58,8 @@ func (n *Node) recall(ctx context.Context, saved [][]string) {
 
 // absentContacts returns the addresses of the instances that only the roll has.
 //
-// All sidecars restart, and the seeds come last. The others have been dialing them in vain, with growing pauses. Until
-// their next attempt, the calls of the seeds would fail for these instances.
+// All sidecars restart, and the seeds come last. The others have failed to reach them, and their pauses have grown.
+// Until their next attempt, the calls of the seeds would fail for these instances.
 func absentContacts(table *instances.Table) (contacts []protocol.Contact) {
 	for _, m := range table.Roll.Recalled {
 		if i := table.Named(m.Entry.Name); i != nil && i.Member == m && !i.IsListed() && len(m.Entry.Addrs) > 0 {

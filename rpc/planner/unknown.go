@@ -111,9 +111,20 @@ func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string
 		if m == nil {
 			return "a node that replied knows an instance that this node did not know when the call began; retry"
 		}
+		if c.hasSelectedSuccessorOf(m) {
+			continue
+		}
 		if i := table.Named(m.Entry.Name); table.MayServe(now, i.Name) && table.Matcher(now, &c.Selector)(i) {
 			return "this node did not know " + i.Name + " when the call began, although a node that replied did; retry"
 		}
 	}
 	return ""
+}
+
+// hasSelectedSuccessorOf reports whether the call has gone to a later sidecar with the name of m. A sidecar that ran
+// only for a moment can be on a neighbor's roll, and unknown to the caller.
+func (c *Call) hasSelectedSuccessorOf(m *protocol.Member) bool {
+	i := c.Table.Named(m.Entry.Name)
+	return i != nil && i.IsLiving(c.Started) && i.Member.Entry.Started > m.Entry.Started &&
+		c.Table.Matcher(c.Started, &c.Selector)(i)
 }

@@ -36,7 +36,7 @@ type Keeper struct {
 	// See Witness.
 	learnedAt  map[peer.ID]time.Time // of each member
 	wasAbsent  map[string]bool       // by name, at the last observation
-	returned   *protocol.Member
+	returned   peer.ID
 	returnedAt time.Time
 }
 

@@ -33,7 +33,7 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 		at := cmp.Or(before[m.Entry.ID], m.Since)
 		k.learnedAt[m.Entry.ID] = at
 		if k.wasAbsent[m.Entry.Name] && m.TakesPart() && before[m.Entry.ID].IsZero() {
-			k.returned, k.returnedAt = m, now
+			k.returned, k.returnedAt = m.Entry.ID, now
 		}
 		switch {
 		case !m.TakesPart() || m.Doubtful || m.Second || m.Entry.ID == roster.Self:
@@ -44,7 +44,11 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 			w.Newest, w.LearnedAt = m, at
 		}
 	}
-	w.returned, w.returnedAt, k.wasAbsent = k.returned, k.returnedAt, map[string]bool{}
+	// A sidecar that has stopped again can have a successor, which need not know it.
+	if m := roster.Get(k.returned); m != nil && m.TakesPart() {
+		w.returned, w.returnedAt = m, k.returnedAt
+	}
+	k.wasAbsent = map[string]bool{}
 	for _, l := range k.lines { // any order: they are sorted below
 		if l.matters && !l.isSelf(roster) {
 			k.wasAbsent[l.Name] = true
@@ -69,7 +73,7 @@ func (l *line) isSelf(roster *protocol.Roster) bool {
 // Known returns the Witness for a reply. present returns the newest table, in which an absent instance can be back.
 //
 // All sidecars restart, and one has an empty disk. Its first call waits here for the workers, and meanwhile another
-// instance returns. That one seems new, but has served throughout the call. So replies name it for as long as that wait.
+// instance returns. That one seems new, but has served throughout the call. So replies name it until that wait is over.
 func (w *Witness) Known(now time.Time, present func() *instances.Table) (known protocol.Known) {
 	if len(w.absent) > 0 {
 		table := present()
