@@ -35,6 +35,8 @@ type member struct {
 	nodeID  string
 	seen    time.Time
 	hasLeft bool
+	// hidesFailed means that an earlier process at the address has failed. Serf keeps that one when this one leaves.
+	hidesFailed bool
 }
 
 func (s *source) gossip(sidecar discovery.Sidecar) discovery.Source {
@@ -89,6 +91,7 @@ func (g *session) tell(other *session) {
 		old := other.members[ip]
 		isNewer := m.sidecar == old.sidecar && !old.hasLeft && (m.hasLeft || m.seen.After(old.seen))
 		if ip != other.self.ip && (m.sidecar > old.sidecar || isNewer) {
+			m.hidesFailed = old.hidesFailed || (old.sidecar != 0 && old.sidecar != m.sidecar && !old.hasLeft)
 			other.members[ip] = m
 		}
 	}
@@ -127,10 +130,10 @@ func (g *session) round() (candidates []discovery.Candidate, hasMet bool, change
 		address := (&facts{ip: ip}).address()
 		c := discovery.Candidate{Key: address, Addrs: []string{address}, Ready: discovery.Yes}
 		c.Labels = map[string]string{"node_id": m.nodeID}
-		if ip != g.self.ip && time.Since(m.seen) > gossipFail {
+		if ip != g.self.ip && (m.hasLeft || time.Since(m.seen) > gossipFail) {
 			c.Ready = discovery.No
 		}
-		if !m.hasLeft {
+		if !m.hasLeft || m.hidesFailed {
 			candidates = append(candidates, c)
 		}
 	}
