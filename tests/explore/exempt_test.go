@@ -291,7 +291,9 @@ func (w *world) isAnnounced(c *call, m *machine) bool {
 func (w *world) hasDoubt(c *call) bool {
 	v := w.viewOf(c, c.ended)
 	for _, m := range w.all[:len(c.began.machines)] {
-		isReached := func(at *moment) bool { return at.machines[c.from].reaches(&at.machines[m.id]) }
+		isReached := func(at *moment) bool {
+			return max(c.from, m.id) < len(at.machines) && at.machines[c.from].reaches(&at.machines[m.id])
+		}
 		_, isHeard := v[m.id]
 		isAsked := m.runsOf(c) > 0 || (isHeard && w.sometime(c.began.at, c.ended.at, isReached))
 		// A new machine gets its static list before the others, so its list has dropped a retired one already.
