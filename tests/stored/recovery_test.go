@@ -43,6 +43,10 @@ func flushes(file string, instances ...string) func(*testing.T, sample) {
 		apps := map[string]*recorder{}
 		for _, n := range c.Nodes() {
 			n.Start()
+		}
+		// An application that connects before its node has read the marks can also run the recovery at its own start.
+		c.Sleep(time.Second)
+		for _, n := range c.Nodes() {
 			apps[n.Name] = &recorder{}
 			apps[n.Name].serve(n.Connect(client.Options{}), "flush", "purge")
 		}
