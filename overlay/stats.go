@@ -41,7 +41,6 @@ type counters struct {
 	frames            struct{ in, out frameCounts }
 	lag               lagCounts
 	publishedAt       time.Time // owned by the loop
-	followedAt        time.Time // likewise, see followRoster
 }
 
 // Stats returns the current statistics.
