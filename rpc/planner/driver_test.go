@@ -138,7 +138,8 @@ func (d *driver) targetsOf(start *protocol.StartCall) []*protocol.Member {
 	sel, roster := start.Select, d.roster()
 	return slices.DeleteFunc(roster.Members, func(m *protocol.Member) bool {
 		id := m.Entry.ID
-		isTarget := sel.IDs != nil || m.IsTarget(d.now) || (start.Known != nil && start.Known.Get(id) != nil)
+		wasTarget := start.Known != nil && start.Known.Get(id) != nil && start.Known.Get(id).IsTarget(start.KnownAt)
+		isTarget := sel.IDs != nil || m.IsTarget(d.now) || wasTarget
 		return !sel.Match(m.Entry) || !isTarget || d.forgotten[id] || (sel.NotSelf && id == roster.Self)
 	})
 }

@@ -31,10 +31,10 @@ func namesOf(members []*protocol.Member) string {
 }
 
 // describeStart describes a call without a plan. "by ID" means that the planner has replaced the selector by a list.
-// "pinned" means that each target in the table gets a result, even if the overlay knows that it has left.
+// "unpinned" means that a target in the table gets no result if the overlay knows that it has left.
 func (d *driver) describeStart(c *story, start *protocol.StartCall) (r remarks) {
 	r.addIf(start.Select.IDs != nil && c.Selector.IDs == nil, "by ID")
-	r.addIf(start.Known != nil, "pinned")
+	r.addIf(start.Known == nil && c.Table != nil, "unpinned")
 	r.addIf(start.Known != nil && !start.KnownAt.Equal(d.now), "as of %v", start.KnownAt)
 	if c.IsAbcast {
 		expected, absent := c.Gaps(&start.Select)
