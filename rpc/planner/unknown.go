@@ -102,6 +102,11 @@ func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string
 			return m.Entry.Name + " has returned at another address, after the call had excused it; retry"
 		}
 	}
+	if len(c.unknown.excused) > 0 && c.Selector.IDs == nil {
+		if name := c.foundLate(now, present()); name != "" {
+			return "this node did not know " + name + " when the call began, although it ran by then; retry"
+		}
+	}
 	for _, prefix := range c.unknown.named {
 		if slices.Contains(c.unknown.answered, prefix) {
 			continue
@@ -116,6 +121,27 @@ func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string
 		}
 		if i := table.Named(m.Entry.Name); table.MayServe(now, i.Name) && table.Matcher(now, &c.Selector)(i) {
 			return "this node did not know " + i.Name + " when the call began, although a node that replied did; retry"
+		}
+	}
+	return ""
+}
+
+// foundLate returns the name of an instance that ran before the call began, and that only a newer table has.
+//
+// All other machines are replaced while this sidecar is cut off. A call waits for the old ones, and then excuses them
+// because a new list has arrived. The same list has the machines that have served users all along.
+func (c *Call) foundLate(now time.Time, table *instances.Table) string {
+	if table == c.Table {
+		return ""
+	}
+	matches := table.Matcher(now, &c.Selector)
+	for _, m := range table.Roster.Members {
+		isOlder := c.Started.Sub(time.UnixMilli(int64(m.Entry.Started))) >= restart.Notice
+		if !isOlder || c.Table.Named(m.Entry.Name) != nil || slices.Contains(c.unknown.answered, m.Entry.ID.Prefix()) {
+			continue
+		}
+		if i := table.Named(m.Entry.Name); i.IsLiving(now) && i.IsListed() && !c.Table.Lists(i.Record) && matches(i) {
+			return i.Name
 		}
 	}
 	return ""

@@ -71,6 +71,36 @@ func TestACallIsIncompleteIfTheInstanceThatItHasExcusedIsAtAnAddressThatItAwaits
 	}
 }
 
+func TestAListThatExcusesAnInstanceAlsoBringsThoseThatRanBeforeTheCall(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, during       string // events of c
+		isExcused, isDoubted bool
+	}{
+		"c has run for an hour":     {during: "members list", isExcused: true, isDoubted: true},
+		"nothing is excused":        {during: "members list"},
+		"c has started in the call": {during: "return list", isExcused: true},
+		"the first list had c":      {before: "list", during: "members", isExcused: true},
+		"no list has c":             {during: "members", isExcused: true},
+	} {
+		w := &cluster{now: epoch}
+		w.happen("members", "a")
+		for event := range strings.FieldsSeq(c.before) {
+			w.happen(event, "c")
+		}
+		call := &Call{Table: w.instances(), Started: w.now}
+
+		w.now = w.now.Add(time.Second)
+		for event := range strings.FieldsSeq(c.during) {
+			w.happen(event, "c")
+		}
+		call.Count(&Result{Node: peer.ID{8}, Name: "b"}, Judgment{IsExcused: c.isExcused})
+
+		if got := call.Overlooked(w.now, w.instances); (got != "") != c.isDoubted {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
 func TestACallerThatHasStalledTrustsNoEndUntilAnotherNodeReplies(t *testing.T) {
 	for name, c := range map[string]struct {
 		since                 time.Duration
