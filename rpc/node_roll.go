@@ -121,7 +121,7 @@ func (s *Service) KeepRoll(ctx context.Context) {
 			table = s.Instances()
 			at.Table = table
 			k.Observe(at)
-			sends, witness = k.Sends(at, s.Members.Neighbors()), k.Witness(at.Now, table.Roster)
+			sends, witness = k.Sends(at, s.Members.Neighbors()), k.Witness(at.Now, table)
 		})
 		s.rolls.witness.Store(&witness)
 		s.observeList(table)

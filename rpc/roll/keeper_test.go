@@ -263,10 +263,10 @@ func TestAReplyNamesTheNewestMemberThatOthersCanKnowAndAnAbsentInstance(t *testi
 	w.now = w.now.Add(time.Second)
 	a.sees(older, newer, w.sidecar("newest"))
 
-	a.Witness(w.now, a.roster)
+	a.Witness(w.now, a.table())
 	older.Since = w.now.Add(-restart.Notice) // it was suspect
 
-	witness := a.Witness(w.now, a.roster)
+	witness := a.Witness(w.now, a.table())
 
 	want := protocol.Known{Newest: newer.Entry.ID.Prefix(), NewestAge: 1001, Absent: absent.Entry.ID.Prefix()}
 	table := func() *instances.Table { return instances.Compare(w.now, a.roster, &instances.List{}, a.Roll()) }
@@ -278,7 +278,7 @@ func TestAReplyNamesTheNewestMemberThatOthersCanKnowAndAnAbsentInstance(t *testi
 	if got := witness.Known(w.now, table); got.Absent != next.Entry.ID.Prefix() {
 		t.Errorf("got %+v, want the new sidecar of the instance that has just returned", got)
 	}
-	witness = a.Witness(w.now, a.roster)
+	witness = a.Witness(w.now, a.table())
 	for after, want := range map[time.Duration]uint32{time.Second: next.Entry.ID.Prefix(), 2 * time.Second: 0} {
 		if got := witness.Known(w.now.Add(after), table); got.Absent != want {
 			t.Errorf("%v after the return: got %+v, want %d", after, got, want)

@@ -24,8 +24,8 @@ type Witness struct {
 }
 
 // Witness returns the Witness after Observe. It omits members so new that a healthy caller may not have heard of them.
-func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
-	before := k.learnedAt
+func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
+	roster, before := table.Roster, k.learnedAt
 	k.learnedAt = make(map[peer.ID]time.Time, len(roster.Members))
 	for _, m := range roster.Members {
 		// Member.Since also changes after a suspicion. A caller that was cut off would then be the newest member itself,
@@ -34,6 +34,9 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 		k.learnedAt[m.Entry.ID] = at
 		if k.wasAbsent[m.Entry.Name] && m.TakesPart() && before[m.Entry.ID].IsZero() {
 			k.returned, k.returnedAt = m.Entry.ID, now
+		}
+		if k.disputesWithoutLine(now, table, m) {
+			w.absent = append(w.absent, m)
 		}
 		switch {
 		case !m.TakesPart() || m.Doubtful || m.Second || m.Entry.ID == roster.Self:
@@ -62,6 +65,18 @@ func (k *Keeper) Witness(now time.Time, roster *protocol.Roster) (w Witness) {
 	}
 	slices.SortFunc(w.absent, func(a, b *protocol.Member) int { return cmp.Compare(a.Entry.Name, b.Entry.Name) })
 	return w
+}
+
+// disputesWithoutLine reports whether a caller can wrongly take a sidecar for dropped that no application has reached.
+//
+// An operator gives a new machine its list first, and another sidecar restarts with the old one. The new sidecar
+// crashes while its application starts. Calls count it for a minute, but the restarted one would excuse it.
+func (k *Keeper) disputesWithoutLine(now time.Time, table *instances.Table, m *protocol.Member) bool {
+	if !k.isList || m.TakesPart() || !m.IsTarget(now) || k.lines[m.Entry.Name] != nil {
+		return false
+	}
+	isNeverListed := table.Named(m.Entry.Name).Record == nil && time.UnixMilli(int64(m.Entry.Started)).After(k.started)
+	return isNeverListed && protocol.ConditionOf(m).WasListed
 }
 
 // isSelf reports whether the line is that of an earlier sidecar of this node, which replies for it.
