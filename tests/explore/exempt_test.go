@@ -86,7 +86,7 @@ func (w *world) excuse(c *call, m *machine) kind {
 		return w.excuseWorker(c, m)
 	case hasSelector && w.mayLookIdle(c, m):
 		return returned
-	case w.has(requireServing) && w.isJustReady(c, m):
+	case w.isJustReady(c, m) && (w.has(requireServing) || w.isFirstReady(c, m)):
 		return joining
 	case w.has(requireServing) && w.mayLookIdle(c, m) && w.isReconnecting(c, m) && !w.has(withPort):
 		return joining
@@ -171,7 +171,7 @@ func (w *world) isReconnecting(c *call, m *machine) bool {
 // stalled, and so has never been able to register.
 func (w *world) hasStartedInStall(c *call, m *machine) bool {
 	return !slices.ContainsFunc(c.began.machines[m.id].serving, func(p *process) bool {
-		return p.runsOf(c) == 0 && !w.always(p.admittedAt, p.admittedAt, func(at *moment) bool {
+		return p.runsOf(c) == 0 && !w.sometime(p.admittedAt, p.admittedAt, func(at *moment) bool {
 			return m.id < len(at.machines) && at.machines[m.id].isStalled
 		})
 	})
@@ -187,6 +187,13 @@ func (w *world) isFirstSinceForget(c *call, m *machine) bool {
 // isJustReady reports whether a pod has become ready too recently for each sidecar to know that.
 func (w *world) isJustReady(c *call, m *machine) bool {
 	return w.discovery == byKubernetes && !w.isListed(c, m)
+}
+
+// isFirstReady reports whether a call could skip a pod a moment ago, because it was not ready and unknown to the caller.
+func (w *world) isFirstReady(c *call, m *machine) bool {
+	return !w.isHeardFirstHand(c, m) && w.sometime(c.began.at.Add(-w.listTime()), c.began.at, func(at *moment) bool {
+		return m.id < len(at.machines) && at.machines[m.id].pod == podUnready
+	})
 }
 
 // isConnected reports whether one sidecar of the caller and one of a machine have reached each other throughout a
@@ -300,9 +307,19 @@ func (w *world) hasDoubt(c *call) bool {
 		caller := &c.began.machines[c.from]
 		isDropped := m.isRetired && w.source.isStatic() && w.listsAll() && !slices.Contains(caller.contacts, m.ip)
 		isDeleted := w.discovery == byKubernetes && c.ended.machines[m.id].pod == noPod && !c.ended.machines[m.id].isOn
-		if !isAsked && !isDropped && !isDeleted && !w.hasSuccessor(v, m) && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
+		isReplaced := w.hasSuccessor(v, m) || w.reachesSuccessor(c, m)
+		if !isAsked && !isDropped && !isDeleted && !isReplaced && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
 			return true
 		}
 	}
 	return false
+}
+
+// reachesSuccessor reports whether the caller can ask a later machine with the name or the address of m. Its result
+// comes sooner than its news.
+func (w *world) reachesSuccessor(c *call, m *machine) bool {
+	return slices.ContainsFunc(c.began.machines[m.id+1:], func(later facts) bool {
+		isSame := w.all[later.id].name == m.name || later.ip == m.ip
+		return isSame && later.reaches(&c.began.machines[c.from])
+	})
 }
