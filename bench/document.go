@@ -225,14 +225,35 @@ func (p page) Headline(name string) (string, error) {
 
 // Of returns the figure of a system in a workload with two digits, or a dash if it was not measured.
 func (p page) Of(name, system string) string {
+	if value := p.median(name, system); value != 0 {
+		return figure(rounded(value, 2))
+	}
+	return "-"
+}
+
+// ToNATS returns the figure of Starling in a workload, divided by that of NATS.
+func (p page) ToNATS(name string) string {
+	return quotient(p.median(name, starling.name), p.median(name, nats.name))
+}
+
+// median returns the figure of a system in a workload, or 0.
+func (p page) median(name, system string) float64 {
 	for _, r := range p {
 		for _, s := range r.Series {
 			if r.Workload == name && s.System == system {
-				return figure(rounded(s.median(), 2))
+				return s.median()
 			}
 		}
 	}
-	return "-"
+	return 0
+}
+
+// quotient returns a ratio with two digits, or a dash if one of the figures is missing.
+func quotient(ours, other float64) string {
+	if ours == 0 || other == 0 {
+		return "-"
+	}
+	return figure(rounded(ours/other, 2))
 }
 
 func (w workload) value(s *Series) string {

@@ -167,7 +167,7 @@ func TestARunReplacesAllFiguresOfThePages(t *testing.T) {
 	}
 	wantText(t, read(t, dir, plotFile), ">100</text>") // a hundredth of the time is 100 times the speed
 	wantText(t, text, "Machine: 7 cores,")
-	wantText(t, read(t, dir, readmeFile), "regions: multicall, ms | 120 | - | 460 | - |",
+	wantText(t, read(t, dir, readmeFile), "regions: multicall, ms | 120 | - | 460 | - | 0.27 |",
 		"regions: abcast, ms | - | - | - | - |")
 	wantText(t, read(t, dir, guidePage),
 		"| 400 per second | NATS: 100 per second, 7 lost | 4.0 × faster |",

@@ -124,13 +124,23 @@ func (r *scaleRun) Only(systems ...string) *scaleRun {
 	return &scaleRun{Setting: r.Setting, Rows: slices.DeleteFunc(slices.Clone(r.Rows), isOther)}
 }
 
-// Headline returns the cells of a quantity for Starling, Serf, NATS and Erlang with 100 nodes.
+// Headline returns the cells of a quantity for Starling, Serf, NATS and Erlang with 100 nodes, and the ratio to NATS.
 func (r *scaleRun) Headline(key string) string {
 	var cells []string
 	for _, s := range []*system{starling, serf, nats, erlang} {
 		cells = append(cells, r.Of(key, s.name, 100))
 	}
-	return strings.Join(cells, " | ")
+	return strings.Join(append(cells, quotient(r.value(key, starling.name, 100), r.value(key, nats.name, 100))), " | ")
+}
+
+// value returns one figure as it was measured, or 0.
+func (r *scaleRun) value(key, system string, size int) float64 {
+	for _, row := range r.having(key, system) {
+		if row.Nodes == size {
+			return row.Figures[key]
+		}
+	}
+	return 0
 }
 
 // Cores returns the first words of the machine's description, such as "2 cores".

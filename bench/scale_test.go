@@ -13,12 +13,13 @@ func TestARunOfSizesReplacesItsFiguresOnAllPages(t *testing.T) {
 		{System: "Starling", Nodes: 10, Figures: map[string]float64{"multicall": 0.5, "connections": 6}},
 		{System: "Starling", Nodes: 100, Figures: map[string]float64{"multicall": 7, "connections_max": 9}},
 		{System: "Serf", Nodes: 100, Figures: map[string]float64{"multicall": 1234, "connections_max": 0}},
+		{System: "NATS", Nodes: 100, Figures: map[string]float64{"connections_max": 6}},
 	}}
 	if err := publishRows(dir, scaleFile, run, "system"); err != nil {
 		t.Fatal(err)
 	}
 	wantText(t, read(t, dir, clusterPage), "| multicall: ms | Starling | 0.5 | 7 |\n|  | Serf | - | 1,200 |\n")
-	wantText(t, read(t, dir, readmeFile), "| 7 | 1,200 | - | - |", "| 9 | 0 | - | - |")
+	wantText(t, read(t, dir, readmeFile), "| 7 | 1,200 | - | - | - |", "| 9 | 0 | 6 | - | 1.5 |")
 	plot := read(t, dir, scalePlotFile)
 	wantText(t, plot, "multicall: ms (log scale)", ">10,000<")
 	if err := xml.Unmarshal([]byte(plot), new(any)); err != nil || strings.Contains(plot, "NaN") {
