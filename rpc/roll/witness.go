@@ -15,7 +15,7 @@ import (
 type Witness struct {
 	Newest    *protocol.Member   // nil: none
 	LearnedAt time.Time          // of Newest
-	absent    []*protocol.Member // the instances that a caller may not count, sorted by name
+	absent    []*protocol.Member // the instances that a caller may not count, the newest sidecar first
 	// returned is the last new sidecar of an instance that only the roll had, or nil.
 	returned   *protocol.Member
 	returnedAt time.Time
@@ -63,7 +63,10 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 			w.absent = append(w.absent, l.recalled)
 		}
 	}
-	slices.SortFunc(w.absent, func(a, b *protocol.Member) int { return cmp.Compare(a.Entry.Name, b.Entry.Name) })
+	// A reply has room for one. A caller that has stalled is absent too, and must not hide the one that it has missed.
+	slices.SortFunc(w.absent, func(a, b *protocol.Member) int {
+		return cmp.Or(cmp.Compare(b.Entry.Started, a.Entry.Started), cmp.Compare(a.Entry.Name, b.Entry.Name))
+	})
 	return w
 }
 
