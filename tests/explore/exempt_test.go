@@ -189,7 +189,7 @@ func (w *world) isJustReady(c *call, m *machine) bool {
 	return w.discovery == byKubernetes && !w.isListed(c, m)
 }
 
-// isFirstReady reports whether a call could skip a pod a moment ago, because it was not ready and unknown to the caller.
+// isFirstReady reports whether a pod was not ready a moment ago, and is unknown to the caller.
 func (w *world) isFirstReady(c *call, m *machine) bool {
 	return !w.isHeardFirstHand(c, m) && w.sometime(c.began.at.Add(-w.listTime()), c.began.at, func(at *moment) bool {
 		return m.id < len(at.machines) && at.machines[m.id].pod == podUnready
