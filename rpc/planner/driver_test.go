@@ -126,7 +126,7 @@ func (d *driver) start(r Request) *story {
 	start.Budget = c.wholeBudget()
 	start.MinReplies = c.MinReplies
 	targets := d.send(c, nil, &start)
-	d.machine.Started(d.now, &c.Call, len(targets))
+	d.machine.Started(d.now, &c.Call, targets)
 	d.say(c, "without a plan: %s%s", namesOf(targets), d.describeStart(c, &start))
 	return c
 }
