@@ -61,10 +61,12 @@ func (i *Instance) with(node peer.ID, c protocol.Condition) *Instance {
 //
 // A caller that stalls hears of a stop and of the next sidecar at once. That one may have served since before the call
 // began, and the call has not asked it. So an end excuses no successor, whether it has the name or the address.
+// Nor is it an end if the roll has taken a stalled sidecar for one that has left, and that sidecar returns.
 func (t *Table) survivorOf(f *Failure, began *Table) string {
 	i := f.After
 	if next := t.byName[i.Name]; next != nil && next.Member != nil && next.Member.TakesPart() && !i.isProcess {
-		if next.Member.Entry.ID != f.Node && !f.Node.IsZero() {
+		hadLeft := f.Verdict == "left" && f.Before.status() == left && f.Before.Member.Entry.ID == next.Member.Entry.ID
+		if (hadLeft && !i.condition().Leaves) || (next.Member.Entry.ID != f.Node && !f.Node.IsZero()) {
 			return i.Name
 		}
 	}
