@@ -126,7 +126,9 @@ func (d *driver) start(r Request) *story {
 	start.Budget = c.wholeBudget()
 	start.MinReplies = c.MinReplies
 	targets := d.send(c, nil, &start)
-	d.machine.Started(d.now, &c.Call, targets)
+	roster := d.roster()
+	roster.Members = slices.DeleteFunc(roster.Members, func(m *protocol.Member) bool { return d.forgotten[m.Entry.ID] })
+	d.machine.Started(d.now, &c.Call, roster, len(targets))
 	d.say(c, "without a plan: %s%s", namesOf(targets), d.describeStart(c, &start))
 	return c
 }
