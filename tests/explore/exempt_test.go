@@ -305,7 +305,8 @@ func (w *world) hasDoubt(c *call) bool {
 		isAsked := m.runsOf(c) > 0 || (isHeard && w.sometime(c.began.at, c.ended.at, isReached))
 		// A new machine gets its static list before the others, so its list has dropped a retired one already.
 		caller := &c.began.machines[c.from]
-		isDropped := m.isRetired && w.source.isStatic() && w.listsAll() && !slices.Contains(caller.contacts, m.ip)
+		wasContact := w.listsAll() || w.sometime(w.began, c.began.at, w.lists(c, m))
+		isDropped := m.isRetired && w.source.isStatic() && wasContact && !slices.Contains(caller.contacts, m.ip)
 		isDeleted := w.discovery == byKubernetes && c.ended.machines[m.id].pod == noPod && !c.ended.machines[m.id].isOn
 		isReplaced := w.hasSuccessor(v, m) || w.reachesSuccessor(c, m)
 		if !isAsked && !isDropped && !isDeleted && !isReplaced && !w.isOutOfService(c, m) && w.excuse(c, m) == "" {
