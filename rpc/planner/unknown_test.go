@@ -101,6 +101,26 @@ func TestAListThatExcusesAnInstanceAlsoBringsThoseThatRanBeforeTheCall(t *testin
 	}
 }
 
+func TestTheSuccessorOfAnInstanceThatACallHasAwaitedIsLeftOutUnlessItHasAResult(t *testing.T) {
+	for hasResult, want := range map[bool]string{false: "b2", true: ""} {
+		w := &cluster{now: epoch}
+		w.happen("members", "a")
+		w.happen("members", "b")
+		call := &Call{Table: w.instances(), restarting: []string{"b"}}
+
+		w.happen("restart", "b")
+		w.now = w.now.Add(time.Second)
+		w.happen("take-over", "b")
+		if hasResult {
+			call.Count(&Result{Node: w.process("b2").member.Entry.ID, Name: "b2", HasSucceeded: true}, Judgment{})
+		}
+
+		if got := strings.Join(call.LeftOut(w.now, w.instances).Instances, " "); got != want {
+			t.Errorf("with a result: %t; got %q, want %q", hasResult, got, want)
+		}
+	}
+}
+
 func TestACallerThatHasStalledTrustsNoEndUntilAnotherNodeReplies(t *testing.T) {
 	for name, c := range map[string]struct {
 		since                 time.Duration
