@@ -116,7 +116,7 @@ func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string
 		if m == nil {
 			return "a node that replied knows an instance that this node did not know when the call began; retry"
 		}
-		if c.hasSelectedSuccessorOf(m) {
+		if c.hasSelectedNamesakeOf(m) {
 			continue
 		}
 		if i := table.Named(m.Entry.Name); table.MayServe(now, i.Name) && table.Matcher(now, &c.Selector)(i) {
@@ -147,10 +147,14 @@ func (c *Call) foundLate(now time.Time, table *instances.Table) string {
 	return ""
 }
 
-// hasSelectedSuccessorOf reports whether the call has gone to a later sidecar with the name of m. A sidecar that ran
-// only for a moment can be on a neighbor's roll, and unknown to the caller.
-func (c *Call) hasSelectedSuccessorOf(m *protocol.Member) bool {
+// hasSelectedNamesakeOf reports whether the call has gone to a sidecar whose result stands for m.
+//
+// A sidecar that ran only for a moment can be on a neighbor's roll, and unknown to the caller. And one can restart
+// after its reply, while the call waits for another instance.
+func (c *Call) hasSelectedNamesakeOf(m *protocol.Member) bool {
 	i := c.Table.Named(m.Entry.Name)
-	return i != nil && i.IsLiving(c.Started) && i.Member.Entry.Started > m.Entry.Started &&
-		c.Table.Matcher(c.Started, &c.Selector)(i)
+	if i == nil || !i.IsLiving(c.Started) || !c.Table.Matcher(c.Started, &c.Selector)(i) {
+		return false
+	}
+	return i.Member.Entry.Started > m.Entry.Started || !slices.Contains(c.unknown.excused, i.Member.Entry.ID)
 }
