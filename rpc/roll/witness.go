@@ -35,7 +35,7 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 		if k.wasAbsent[m.Entry.Name] && m.TakesPart() && before[m.Entry.ID].IsZero() {
 			k.returned, k.returnedAt = m.Entry.ID, now
 		}
-		if k.disputesWithoutLine(now, table, m) {
+		if k.countsWithoutLine(now, table, m) {
 			w.absent = append(w.absent, m)
 		}
 		switch {
@@ -70,16 +70,18 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 	return w
 }
 
-// disputesWithoutLine reports whether a caller can wrongly take a sidecar for dropped that no application has reached.
+// countsWithoutLine reports whether this node's calls count a sidecar that is down, and that neither a list nor the
+// roll has.
 //
-// An operator gives a new machine its list first, and another sidecar restarts with the old one. The new sidecar
-// crashes while its application starts. Calls count it for a minute, but the restarted one would excuse it.
-func (k *Keeper) disputesWithoutLine(now time.Time, table *instances.Table, m *protocol.Member) bool {
-	if !k.isList || m.TakesPart() || !m.IsTarget(now) || k.lines[m.Entry.Name] != nil {
+// A new sidecar crashes while its application starts, so calls count it for a minute. But a caller that has stalled
+// doubts that it has existed, and one that has restarted with an old list takes it for dropped.
+func (k *Keeper) countsWithoutLine(now time.Time, table *instances.Table, m *protocol.Member) bool {
+	if m.TakesPart() || !m.IsTarget(now) || k.lines[m.Entry.Name] != nil {
 		return false
 	}
-	isNeverListed := table.Named(m.Entry.Name).Record == nil && time.UnixMilli(int64(m.Entry.Started)).After(k.started)
-	return isNeverListed && protocol.ConditionOf(m).WasListed
+	// A list can have dropped an older one before this node's start.
+	isYounger := time.UnixMilli(int64(m.Entry.Started)).After(k.started)
+	return isYounger && table.Named(m.Entry.Name).Record == nil && table.MayServe(now, m.Entry.Name)
 }
 
 // isSelf reports whether the line is that of an earlier sidecar of this node, which replies for it.
