@@ -112,6 +112,9 @@ func (s *scenario) run(t *testing.T, c *cluster, folder string) {
 		}
 	}()
 	for _, step := range s.steps {
+		if step.fields["recover"] != nil { // a sidecar keeps it after the application has gone, and its groups show that
+			c.changed = true
+		}
 		if err := st.do(&step); err != nil {
 			t.Fatalf("%s: %s: %v", step.place, strings.Join(step.words, " "), err)
 		}
