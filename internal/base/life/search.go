@@ -60,8 +60,13 @@ func Judge(s Search, hasMembers bool, idle time.Duration) Verdict {
 	}
 	open := len(sources) + len(addrs)
 	v := Verdict{Done: open == 0 || late && s.Members > open, GiveUp: late}
-	if alone && len(s.Absent) > 0 {
-		v.Absent = notReached(s.Absent)
+	// A first node has found the port of its seed closed. If that address then falls silent, a node can run there.
+	absent := s.Absent
+	if hasMembers {
+		absent = slices.Concat(absent, s.Silent, s.Rejecting)
+	}
+	if alone && len(absent) > 0 {
+		v.Absent = notReached(absent)
 	}
 	switch {
 	case v.Done:
