@@ -59,7 +59,9 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 		// This node's list has not had it since its start, so a node that takes it for dropped is wrong.
 		isDisputed := k.isList && l.recalled != nil && l.last != nil && !l.IsListed &&
 			time.UnixMilli(int64(l.last.Entry.Started)).After(k.started)
-		if (isDisputed || k.isUnshared(l, roster)) && !l.isSelf(roster) {
+		// A sidecar can also join and stop while a caller is cut off.
+		isAbsent := l.recalled != nil && !k.leavesToList(&l.Line) && (l.matters || l.last != nil)
+		if (isDisputed || isAbsent) && !l.isSelf(roster) {
 			w.absent = append(w.absent, l.recalled)
 		}
 	}
