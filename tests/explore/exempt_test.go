@@ -73,7 +73,7 @@ func (w *world) excuse(c *call, m *machine) kind {
 	before, isHeard := w.viewOf(c, c.began)[m.id]
 	after := w.viewOf(c, c.ended)[m.id]
 	noticeTime := downTime
-	if w.isAlone(c) {
+	if w.isAlone(c) || w.wasAlone(c) {
 		noticeTime = aloneDownTime
 	}
 	wasDrained := func(n news) bool { return c.began.at.Sub(n.drainedAt) <= staleTime+noticeTime }
@@ -124,9 +124,19 @@ func (w *world) excuse(c *call, m *machine) kind {
 }
 
 // isAlone reports whether the caller reaches no other machine at the start of a call.
-func (w *world) isAlone(c *call) bool {
-	caller := &c.began.machines[c.from]
-	return !slices.ContainsFunc(c.began.machines, func(f facts) bool { return f.id != c.from && f.reaches(caller) })
+func (w *world) isAlone(c *call) bool { return c.began.isAlone(c.from) }
+
+// wasAlone reports whether the caller was alone a moment before a call, or a machine from which it has its news.
+func (w *world) wasAlone(c *call) bool {
+	return w.sometime(c.began.at.Add(-contactTime), c.began.at, func(at *moment) bool {
+		return slices.ContainsFunc(at.machines, func(f facts) bool {
+			return (f.id == c.from || w.all[f.id].runsOf(c) > 0) && f.runs() && at.isAlone(f.id)
+		})
+	})
+}
+
+func (at *moment) isAlone(id int) bool {
+	return !slices.ContainsFunc(at.machines, func(f facts) bool { return f.id != id && f.reaches(&at.machines[id]) })
 }
 
 // excuseWorker judges a machine on which only some processes ran a call. A publish keeps its place in the order, so it
