@@ -70,6 +70,10 @@ func (i *Instance) mayServe(now time.Time) bool {
 // although its application runs. But a task that crashes at each start is never listed, and never serves.
 func (t *Table) MayForget(now time.Time, m *protocol.Member) bool {
 	i := t.byName[m.Entry.Name]
+	// No roll has it, so a node that has restarted with an old list would erase it on all others.
+	if i != nil && i.isPresumed() && i.hasNeverServed(true) && i.IsTarget(now) {
+		return false
+	}
 	return !t.List.HasAll() || i == nil || !i.isAbsent || (i.hasNeverServed(true) && !i.IsTarget(now))
 }
 
