@@ -39,6 +39,9 @@ func (w *world) contactOf(a, b *machine) *contact {
 		if w.awaitsName(a) || w.awaitsName(b) {
 			wait += downTime
 		}
+		if isOpen && w.awaitsAddress(a, b) && w.awaitsAddress(b, a) {
+			wait += w.listTime()
+		}
 		*c = contact{since: time.Now(), isOpen: isOpen, settlesAt: time.Now().Add(wait)}
 		if isOpen {
 			w.after(wait, func() { w.record() })
@@ -63,6 +66,17 @@ func (w *world) awaitsName(m *machine) bool {
 	return slices.ContainsFunc(w.all[:m.id], func(former *machine) bool {
 		return former.name == m.name && former.ip != m.ip && !former.saysEnd && time.Since(former.offSince) < downTime
 	})
+}
+
+// awaitsAddress reports whether a sidecar may not have read the address of a machine from DNS yet, because its last
+// result is still valid.
+func (w *world) awaitsAddress(m, of *machine) bool {
+	lacks := func(at *moment) bool {
+		return m.id < len(at.machines) && at.machines[m.id].sidecar == m.sidecar &&
+			!slices.Contains(at.machines[m.id].contacts, of.ip)
+	}
+	isRead := slices.Contains(m.contacts, of.ip) && !w.sometime(time.Now().Add(-w.listTime()), time.Now(), lacks)
+	return w.discovery == byDNS && !isRead && !w.hasNewsFrom(m.heard, of.ip)
 }
 
 // silentSince returns since when the address of a new machine has not answered an older one.
