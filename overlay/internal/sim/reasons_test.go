@@ -84,7 +84,7 @@ func collect(n ast.Node, found map[string]bool) {
 			}
 		}
 	case *ast.FuncDecl:
-		if n.Name.Name == "invalid" {
+		if n.Name.Name == "invalid" || n.Name.Name == "admit" {
 			ast.Inspect(n, func(in ast.Node) bool {
 				if r, ok := in.(*ast.ReturnStmt); ok {
 					for _, e := range r.Results {
