@@ -193,6 +193,7 @@ func TestAnOpenRowAndTheFocusStayInPlace(t *testing.T) {
 	b := visit(t, url)
 	b.shows("#topics table", "cart-1")
 	c.call(p, 1)
+	b.eval(`document.documentElement.style.scrollBehavior = 'auto'`) // a smooth scroll to the focus would move the row
 	b.press(".call", "cache.clear")
 	b.eval(`window.opened = document.activeElement, opened.scrollIntoView({ behavior: 'instant', block: 'center' })`)
 	const position = `opened.getBoundingClientRect().top`
