@@ -3,6 +3,7 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -28,27 +29,33 @@ func TestAListedInstanceThatIsDownDoesNotMakeCallsLarger(t *testing.T) {
 	quick.SkipHeavy(t)
 	inCluster(t, withRelays(), func(t *testing.T, w world) {
 		caller, victim := w.Node(1), w.Node(2)
-		sent := func() (bytes float64) {
-			for _, n := range w.Except(victim) {
-				bytes += n.Metrics()[`starling_overlay_bytes_total{direction="out"}`]
-			}
-			return bytes
-		}
-		cost := func() float64 {
+		// The caller's bytes for each copy. The cluster's total depends on the shape of the tree, which is random.
+		size := func() float64 {
+			const (
+				bytes  = `starling_overlay_bytes_total{direction="out"}`
+				copies = `starling_overlay_frames_total{direction="out",message="call"}`
+			)
 			caller.Multicall() // it builds the tree, and may wait for the victim
-			before := sent()
-			for range 40 {
+			var sizes []float64
+			for range 11 {
+				before := caller.Metrics()
 				caller.Multicall()
+				after := caller.Metrics()
+				if after[copies] == before[copies] {
+					t.Fatal("the caller has counted no copy")
+				}
+				sizes = append(sizes, (after[bytes]-before[bytes])/(after[copies]-before[copies]))
 			}
-			return sent() - before
+			slices.Sort(sizes)
+			return sizes[len(sizes)/2] // the others may include gossip
 		}
 		w.Sleep(spread) // only then do replies name the newest member
-		healthy := cost()
+		healthy := size()
 		victim.Kill()
 		for _, wait := range []time.Duration{20 * time.Second, time.Minute} {
 			w.Sleep(wait)
-			if got := cost(); got == 0 || got > 1.25*healthy {
-				t.Errorf("calls need %.0f bytes instead of %.0f", got, healthy)
+			if got := size(); got > 1.25*healthy {
+				t.Errorf("a copy of a call needs %.0f bytes instead of %.0f", got, healthy)
 			}
 		}
 	})
