@@ -174,6 +174,41 @@ func TestACompleteListIsTheRollOfTheInstancesThatItHasHad(t *testing.T) {
 	}
 }
 
+// The list of a never has the member, which crashes, and which the other nodes forget.
+func TestOnlyAnOlderMemberCanHaveBeenDroppedUnseen(t *testing.T) {
+	for _, c := range []struct {
+		name              string
+		isOlder, restarts bool
+		want              string
+	}{
+		{name: "an older one", isOlder: true},
+		{name: "a younger one", want: "b"},
+		{name: "a younger one, after a restart", restarts: true, want: "b"},
+	} {
+		w := newWorld(t)
+		list := contacts("a")
+		list.OnlyContacts = false
+		b := w.sidecar("b", "m")
+		a := w.start("a")
+		if !c.isOlder {
+			b = w.sidecar("b", "m")
+		}
+		b.Entry.Condition.WasListed = true
+		a.list = list
+		a.sees(b)
+		if c.restarts {
+			a = a.restart()
+			a.list = list
+			a.sees(b)
+		}
+
+		a.sees(w.crashed(b))
+		a.sees()
+
+		a.wantLeftOut(c.want, c.name)
+	}
+}
+
 func TestSamplesAreNoRoll(t *testing.T) {
 	w := newWorld(t)
 	a := w.start("a")

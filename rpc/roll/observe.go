@@ -117,16 +117,17 @@ func (l *line) describes(st instances.Standing) bool {
 //
 // An operator gives a new machine its list first. Its sidecar stops, and the others restart with their old lists, which
 // seem to have dropped it. So a node does not take the word of a living member that its own list has never had, unless
-// the member is so much older that the list can have dropped it before this node's start.
+// the list can have dropped it before this node's start. A saved line disputes that for a member that is little older.
 func (k *Keeper) wasListed(old *line, st instances.Standing) bool {
 	if !protocol.ConditionOf(st.Last).WasListed {
 		return false
 	}
-	if !k.isList || st.IsListed || k.started.Sub(time.UnixMilli(int64(st.Last.Entry.Started))) > protocol.RecentlyDown {
+	olderBy := k.started.Sub(time.UnixMilli(int64(st.Last.Entry.Started)))
+	if !k.isList || st.IsListed || olderBy > protocol.RecentlyDown {
 		return true
 	}
 	if old == nil {
-		return !st.Last.TakesPart() // its line was removed when the list dropped it
+		return olderBy > 0 || !st.Last.TakesPart() // the line of an ended one was removed when the list dropped it
 	}
 	return old.WasListed || old.IsListed
 }
