@@ -138,7 +138,7 @@ func (w *sessionsModel) checkResult(c *modelCall, v *starlingv1.NodeVerdict) str
 		if v.GetExecuted() == "maybe" && c.handler == nil && !slices.ContainsFunc(w.all, mayHaveIt) {
 			return "M9: no application can have received it"
 		}
-	case "abandoned maybe":
+	case "abandoned maybe", "not_attempted no":
 		if !c.canceled {
 			return "S4: the caller did not cancel it"
 		}
