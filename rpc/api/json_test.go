@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	_ "github.com/starlingmesh/starling/internal/testing/quick" // -short is the default
+	"github.com/starlingmesh/starling/internal/testing/race"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -253,7 +254,8 @@ func TestMemoryFollowsTheTextOfAPayload(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		work()
 		runtime.ReadMemStats(&after)
-		if used := after.TotalAlloc - before.TotalAlloc; used > 10*size {
+		// With the race detector, a slice that grows is allocated twice.
+		if used := after.TotalAlloc - before.TotalAlloc; used > race.Size[uint64](10, 20)*size {
 			t.Errorf("%s: %d MiB were allocated for a payload of %d MiB", name, used>>20, size>>20)
 		}
 	}
