@@ -176,9 +176,10 @@ func waveAfter(ahead int) (wait time.Duration) {
 }
 
 // makesUpFor reports whether the state has an open value that was written after some misses. An older one would prove
-// nothing: behind a partition, its recovery can have run before the last call.
+// nothing: behind a partition, its recovery can have run before the last call. Nor would one that states only earlier
+// misses, because a worker that has recovered after those is spared.
 func (k *mark) makesUpFor(a arrival) bool {
-	return k.storedMark.covers(a.Mark) && k.openedAt.After(a.missedAt)
+	return k.storedMark.covers(a.Mark) && k.openedAt.After(a.missedAt) && !k.statedMiss.Before(a.missedAt)
 }
 
 // markArrivals adds the marks whose wave has come, and drops those that the state has.

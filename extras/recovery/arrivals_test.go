@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -91,18 +92,26 @@ func TestAKnownNameIsRecoveredOnlyForWhatItMayHaveMissed(t *testing.T) {
 
 func TestANewInstanceCostsFewWritesHoweverManyNodesHaveCalled(t *testing.T) {
 	const size = 40
-	for _, callers := range []int{1, size} {
+	for _, calls := range []struct {
+		callers, writes int
+		pause           time.Duration
+	}{
+		{callers: 1, writes: 2 * waveSize},
+		{callers: size, writes: 2 * waveSize},
+		{callers: size, writes: 3 * waveSize, pause: tick}, // a later wave adds the later calls
+	} {
 		c := newCluster(t, size, 1)
-		for _, s := range c.sites[:callers] {
+		for _, s := range c.sites[:calls.callers] {
 			c.purge(s)
+			c.run(calls.pause)
 		}
 		for range 3 {
 			c.run(time.Second)
 			newcomer := c.addSite()
 			c.boot(newcomer)
-			c.wantWrites(2*waveSize, func() { c.wait(5 * time.Second) })
+			c.wantWrites(calls.writes, func() { c.wait(5 * time.Second) })
 			if newcomer.flushes != 1 {
-				t.Errorf("%d callers have caused %d flushes", callers, newcomer.flushes)
+				t.Errorf("%d callers have caused %d flushes", calls.callers, newcomer.flushes)
 			}
 		}
 	}
@@ -212,6 +221,16 @@ func TestAMarkWaitsForTheWaveOfItsNode(t *testing.T) {
 			earlier := flushOf("d", "c")
 			earlier.IsForAll = true
 			seq(stored(earlier), lateWave, passes(time.Second), steps)(s)
+			s.want("missed calls", s.mark("d").Calls(), 2)
+		},
+		"nor a later one for a miss before the call": func(s *solo) {
+			seq(lateWave, passes(tick))(s)
+			other := writtenMark{Mark: flushOf("d", "c"), QuietFor: 2 * tick.Milliseconds()}
+			other.IsForAll = true
+			value, err := json.Marshal(other)
+			s.want("the error", err, nil)
+			s.store(protocol.PeerInfo{}, other.inState(), string(value))
+			seq(passes(time.Second), steps)(s)
 			s.want("missed calls", s.mark("d").Calls(), 2)
 		},
 		"nor one from before an abcast to the instance": func(s *solo) {

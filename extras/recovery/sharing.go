@@ -32,6 +32,7 @@ type replica struct {
 	values     []storedValue         // its valid ones
 	storedMark Mark                  // its merged values
 	openedAt   time.Time             // when the newest open one was written, by the clock of its writer
+	statedMiss time.Time             // the last miss of the open ones, likewise
 	isDirty    bool                  // the mark has changes that the state lacks
 	isWriting  bool
 	isRefused  bool // the last write was, because the state is full
@@ -106,15 +107,18 @@ func (k *mark) read(now time.Time, e *protocol.SharedEntry, self peer.ID) (all, 
 			continue
 		default:
 			value.mark = written.Mark
+			quiet := time.Duration(max(written.QuietFor, 0)) * time.Millisecond
 			if value.mark.isOpen() {
 				// A writer whose clock is ahead must not make its value seem newer than the next misses.
-				k.openedAt = latest(k.openedAt, slices.MinFunc([]time.Time{version.Written(), now}, time.Time.Compare))
+				writtenAt := slices.MinFunc([]time.Time{version.Written(), now}, time.Time.Compare)
+				k.openedAt = latest(k.openedAt, writtenAt)
+				k.statedMiss = latest(k.statedMiss, writtenAt.Add(-quiet))
 			}
 			if version.Writer != self {
 				news = value.mark.merge(news)
 			}
 			if version.Writer != self && value.mark.isOpen() {
-				k.lastMiss = latest(k.lastMiss, now.Add(-time.Duration(max(written.QuietFor, 0))*time.Millisecond))
+				k.lastMiss = latest(k.lastMiss, now.Add(-quiet))
 			}
 		}
 		all = value.mark.merge(all)
