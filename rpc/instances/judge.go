@@ -98,7 +98,8 @@ func (t *Table) factsOf(now time.Time, f *Failure) facts {
 	if status == living && f.mayHideUndo(source) {
 		notice = noNotice
 	}
-	if status == down && t.IsCutOff && !f.After.isRetired {
+	// A ready pod can be the next one with that name, so what its predecessor has announced must not come back.
+	if status == down && t.IsCutOff && !f.After.isRetired && source != ready {
 		status = living // as far as this node knows
 	}
 	return source | status | notice | t.resultOf(now, f, code)
