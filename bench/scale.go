@@ -33,6 +33,7 @@ type scaleOptions struct {
 	played    []int
 	embedded  []int
 	tree      string
+	other     string // a source tree to compare with; empty: none
 	onlyLarge bool
 	onlyPaths bool
 	report    bool
@@ -69,6 +70,8 @@ func parseScale(args []string) (o scaleOptions, err error) {
 	f.BoolVar(&o.onlyPaths, "paths", false,
 		"compare only direct calls with the tree, on a slow network (3 minutes); -report keeps the other figures")
 	f.StringVar(&o.tree, "starling", root, "the source `directory` of the real sidecars")
+	f.StringVar(&o.other, "compare", "",
+		"compare only the idle use and a deployment with the source `directory`, at the largest -n (30 minutes)")
 	f.BoolVar(&o.report, "report", false, "after a whole run, write the benchmark pages and the README's table")
 	f.BoolVar(&o.keep, "keep", false, "keep the temporary directories with configurations and logs")
 	if err := f.Parse(args); err != nil {
@@ -99,6 +102,9 @@ func parseScale(args []string) (o scaleOptions, err error) {
 	if o.onlyLarge {
 		o.sizes = nil
 		o.simulated = nil
+	}
+	if o.other != "" && len(o.sizes) == 0 {
+		return o, errors.New("-compare needs a number of nodes in -n, and does not work with -large")
 	}
 	f.Visit(func(set *flag.Flag) {
 		if o.report && !slices.Contains([]string{"report", "keep", "large", "paths"}, set.Name) {
@@ -147,6 +153,9 @@ func runScale(ctx context.Context, args []string) error {
 	o, err := parseScale(args)
 	if err != nil {
 		return err
+	}
+	if o.other != "" {
+		return compareTrees(ctx, o)
 	}
 	b, err := newBuilder([]string{o.tree})
 	if err != nil {

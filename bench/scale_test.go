@@ -39,7 +39,10 @@ func TestThePlotOfSizesShowsNothingSimulated(t *testing.T) {
 }
 
 func TestAMistakeInTheOptionsOfSizesIsRefused(t *testing.T) {
-	for _, wrong := range []string{"-n 3", "-n x", "-n= -simulated=", "-systems redis", "-report -n 10", "more"} {
+	for _, wrong := range []string{
+		"-n 3", "-n x", "-n= -simulated=", "-systems redis", "-report -n 10", "more",
+		"-compare .. -report", "-compare .. -n=", "-compare .. -large",
+	} {
 		if _, err := parseScale(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s is accepted", wrong)
 		}
@@ -64,6 +67,11 @@ func TestARepeatedMeasurementShowsItsMedianAndItsRange(t *testing.T) {
 	s.setMedian("deploy_cpu", []float64{180, 45, 130})
 	run := &scaleRun{Rows: []scaleRow{{System: "Starling", Nodes: 100, Figures: s.figures}}}
 	wantText(t, run.Table(), "| Starling | 130 (45 to 180) |\n")
+}
+
+func TestAComparisonOfTwoTreesDividesTheirMedians(t *testing.T) {
+	got := versus([]float64{90, 21.2, 21}, []float64{20, 19, 24})
+	wantText(t, got, "21.2 (21 to 90) against 20 (19 to 24), ratio 1.06")
 }
 
 func TestARunOfTheLargePartKeepsTheOtherFigures(t *testing.T) {
