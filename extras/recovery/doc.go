@@ -4,7 +4,7 @@
 // The sidecar of the caller notices a miss (misses.go), and writes a [Mark] into the replicated state (sharing.go).
 // So the mark outlives its caller, and all callers share it. A mark has no request. An instance that was not
 // there for a call is marked when it appears (arrivals.go). For one that stays away, calls are only counted
-// (absent.go).
+// (absent.go). One that has outlasted all other sidecars and their marks adds its own (survivor.go).
 //
 // Each node runs a [Machine] on the same marks. It derives the status of each instance (status.go), and which node
 // executes its recovery and when (turns.go, order.go). Nodes exchange no messages for that. If they disagree, an

@@ -47,6 +47,7 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 	h.roster = roster
 	for before, after := range roster.Diff(old) {
 		m.hasNews = m.hasNews || m.dependsOn(cmp.Or(after, before))
+		m.contact.note(now, before, after)
 		switch {
 		case after == nil:
 			m.noteForgotten(now, before.Entry)
@@ -64,6 +65,7 @@ func (m *Machine) MembersChanged(now time.Time, roster *protocol.Roster, table f
 			h.noteStop(m.instanceOf(after, table))
 		}
 	}
+	m.markSurvivor(now, roster, table)
 	if len(h.byName) > 2*len(roster.Members) {
 		maps.DeleteFunc(h.byName, func(_ string, p past) bool { return roster.Get(p.last.ID) == nil })
 	}

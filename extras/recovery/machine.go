@@ -98,6 +98,7 @@ type Machine struct {
 
 	settings  settings
 	history   history
+	contact   contact
 	called    map[string]Called // by method
 	arrivals  map[Key]arrival
 	firstCall time.Time // of this node, to a method with a recovery
@@ -132,6 +133,7 @@ func New(self protocol.PeerInfo, timeoutOf func(m *protocol.Member, method strin
 		history: history{byName: map[string]past{}}, called: map[string]Called{}, marks: map[string]*mark{},
 		debts: map[Key]*debt{}, holds: map[string]*hold{}, keptBytesMax: KeptBytesMax,
 		arrivals: map[Key]arrival{}, stats: Stats{Replaced: map[Reason]uint64{}}, watched: map[string]bool{},
+		contact: newContact(),
 	}
 }
 

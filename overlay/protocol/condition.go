@@ -53,6 +53,7 @@ type Condition struct {
 	WasListed   bool // the sidecar's complete list has had it
 	SeesSamples bool // the sidecar has found out that the results of that list are samples
 	IsParent    bool // the sidecar is `starling run`, so the application ends with it
+	IsFirst     bool // the sidecar has found no members file of an earlier one
 }
 
 // IsReached reports whether an application has reached the sidecar. Otherwise the sidecar knows nothing about it.

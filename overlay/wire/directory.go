@@ -192,6 +192,7 @@ func (c *codec) condition(field uint8, m *protocol.Condition) {
 	c.flag(9, &m.SeesSamples)
 	number(c, 10, &m.UndrainedAfter)
 	c.flag(11, &m.IsParent)
+	c.flag(12, &m.IsFirst)
 	c.end(s)
 }
 

@@ -272,5 +272,7 @@ func goldens() []struct {
 	away := result
 	away.Result.AwayFor, away.Result.Condition = time.Second, &protocol.Condition{Version: 1, IsParent: true}
 	add("answer", Append(nil, protocol.Answer{ID: callID, Node: away.Node, Result: &away}))
+	away.Result.Condition = &protocol.Condition{Version: 1, IsFirst: true}
+	add("answer", Append(nil, protocol.Answer{ID: callID, Node: away.Node, Result: &away}))
 	return all
 }

@@ -149,7 +149,7 @@ func (c *Call) foundLate(now time.Time, table *instances.Table) string {
 
 // hasSelectedNamesakeOf reports whether the call has gone to a sidecar whose result stands for m.
 //
-// A sidecar that ran only for a moment can be on a neighbor's roll, and unknown to the caller. And one can restart
+// A sidecar that ran only for a moment can be on a neighbor's roll, and unknown to the caller. Another can restart
 // after its reply, while the call waits for another instance.
 func (c *Call) hasSelectedNamesakeOf(m *protocol.Member) bool {
 	i := c.Table.Named(m.Entry.Name)

@@ -14,6 +14,7 @@ import (
 	"github.com/starlingmesh/starling/internal/base/atomicfile"
 	"github.com/starlingmesh/starling/internal/base/disk"
 	"github.com/starlingmesh/starling/internal/base/userfile"
+	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
 
@@ -108,6 +109,17 @@ func (s *Service) SavedAddrs() (own []string, others [][]string) {
 		}
 	}
 	return own, others
+}
+
+// SavedOthers returns the IDs of the other members in the members file. Call it before Establish.
+func (s *Service) SavedOthers() (ids []peer.ID) {
+	saved := s.standingNow().saved
+	for _, v := range saved.Voters {
+		if id, err := peer.Parse(v.ID); err == nil && v.Name != saved.Self {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // SavedStart returns when the process started that has saved the members file, or zero. Call it before Establish.
