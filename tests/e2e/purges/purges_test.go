@@ -44,9 +44,7 @@ func TestTheGuideLosesNoPurge(t *testing.T) {
 
 			s.restartGatewaysInTurn()
 			s.cutOffBothGateways()
-			if proxy == "haproxy" {
-				s.stopBothGateways()
-			}
+			s.stopBothGateways()
 		})
 	}
 }
@@ -151,17 +149,21 @@ func (s *shop) cutOffBothGateways() {
 
 // stopBothGateways sends a purge before the health checks can fail. Its retries must last as long as a restart.
 func (s *shop) stopBothGateways() {
-	eventually(s.t, poll.True(func() bool {
-		log := s.purger.log()
-		return strings.LastIndex(log, " 2 active and ") > strings.LastIndex(log, " is DOWN")
-	}))
+	lastStatus := http.StatusInternalServerError
+	if s.proxy == "haproxy" {
+		lastStatus = http.StatusServiceUnavailable
+		eventually(s.t, poll.True(func() bool {
+			log := s.purger.log()
+			return strings.LastIndex(log, " 2 active and ") > strings.LastIndex(log, " is DOWN")
+		}))
+	}
 	var stops sync.WaitGroup
 	for _, m := range s.gateways {
 		stops.Go(m.stopSidecar)
 	}
 	stops.Wait()
 	began := time.Now()
-	check(s.t, s.purger.expect(http.StatusServiceUnavailable, proxyPort, "PURGE /stopped", nil))
+	check(s.t, s.purger.expect(lastStatus, proxyPort, "PURGE /stopped", nil))
 	if tried := time.Since(began); tried < 3*time.Second {
 		s.t.Errorf("the proxy gave up after %v, so a restart of both gateways loses purges", tried)
 	}
