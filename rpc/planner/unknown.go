@@ -25,6 +25,7 @@ type unknowns struct {
 
 	disputed   *instances.Instance // it seems to have been dropped, but a reply has named it as absent
 	hasWitness bool                // another node has named its newest member
+	mayHide    bool                // that member is new to the table, so the node may know more such members
 
 	// See noteMoved.
 	moved   []*protocol.Member
@@ -37,6 +38,7 @@ func (c *Call) Hear(node peer.ID, k protocol.Known, elapsed time.Duration) {
 		return
 	}
 	c.unknown.hasWitness = c.unknown.hasWitness || (k.Newest != 0 && node != c.Table.Roster.Self)
+	c.unknown.mayHide = c.unknown.mayHide || (k.Newest != 0 && k.Newest != c.unknown.last && !c.Table.Knows(k.Newest))
 	// News needs a moment to reach all nodes, and a member that has joined since has not served throughout the call.
 	age := time.Duration(k.NewestAge) * time.Millisecond
 	if k.Newest != c.unknown.last && (age == 0 || age >= elapsed+restart.Notice) {
@@ -102,11 +104,6 @@ func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string
 			return m.Entry.Name + " has returned at another address, after the call had excused it; retry"
 		}
 	}
-	if len(c.unknown.excused) > 0 && c.Selector.IDs == nil {
-		if name := c.foundLate(now, present()); name != "" {
-			return "this node did not know " + name + " when the call began, although it ran by then; retry"
-		}
-	}
 	for _, prefix := range c.unknown.named {
 		if slices.Contains(c.unknown.answered, prefix) {
 			continue
@@ -123,24 +120,35 @@ func (c *Call) Overlooked(now time.Time, present func() *instances.Table) string
 			return "this node did not know " + i.Name + " when the call began, although a node that replied did; retry"
 		}
 	}
+	if (len(c.unknown.excused) > 0 || c.unknown.mayHide) && c.Selector.IDs == nil {
+		if name := c.foundLate(now, present()); name != "" {
+			return "this node did not know " + name + " when the call began, although it ran by then; retry"
+		}
+	}
 	return ""
 }
 
 // foundLate returns the name of an instance that ran before the call began, and that only a newer table has.
 //
 // All other machines are replaced while this sidecar is cut off. A call waits for the old ones, and then excuses them
-// because a new list has arrived. The same list has the machines that have served users all along.
+// because a new list has arrived. The same list has the machines that have served users all along. Or one machine
+// is added meanwhile, and the replies name only a sidecar that has restarted since.
 func (c *Call) foundLate(now time.Time, table *instances.Table) string {
 	if table == c.Table {
 		return ""
 	}
 	matches := table.Matcher(now, &c.Selector)
 	for _, m := range table.Roster.Members {
-		isOlder := c.Started.Sub(time.UnixMilli(int64(m.Entry.Started))) >= restart.Notice
-		if !isOlder || c.Table.Named(m.Entry.Name) != nil || slices.Contains(c.unknown.answered, m.Entry.ID.Prefix()) {
+		age := c.Started.Sub(time.UnixMilli(int64(m.Entry.Started)))
+		if c.Table.Named(m.Entry.Name) != nil || slices.Contains(c.unknown.answered, m.Entry.ID.Prefix()) {
 			continue
 		}
-		if i := table.Named(m.Entry.Name); i.IsLiving(now) && i.IsListed() && !c.Table.Lists(i.Record) && matches(i) {
+		i := table.Named(m.Entry.Name)
+		wasAwaited := i.IsListed() && c.Table.Lists(i.Record)
+		isSuccessor := len(c.unknown.excused) > 0 && i.IsListed() && age >= restart.Notice
+		// A younger one may be joining, as in each deployment.
+		isHidden := c.unknown.mayHide && age >= restart.Start && table.MayServe(now, i.Name)
+		if (isSuccessor || isHidden) && !wasAwaited && i.IsLiving(now) && matches(i) {
 			return i.Name
 		}
 	}

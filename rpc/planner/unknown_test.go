@@ -101,6 +101,31 @@ func TestAListThatExcusesAnInstanceAlsoBringsThoseThatRanBeforeTheCall(t *testin
 	}
 }
 
+func TestANewMemberThatAReplyNamesCannotHideAnOlderOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		event, newest string // how c has started, and the member that a reply names
+		isDoubted     bool
+	}{
+		"c has run for an hour":      {event: "members", newest: "d", isDoubted: true},
+		"c is just joining":          {event: "appear", newest: "d"},
+		"the caller knew the newest": {event: "members", newest: "a"},
+	} {
+		w := &cluster{now: epoch}
+		w.happen("members", "a")
+		call := &Call{Table: w.instances(), Started: w.now}
+
+		w.happen(c.event, "c")
+		w.now = w.now.Add(time.Second)
+		w.happen("return", "d")
+		known := protocol.Known{Newest: w.process(c.newest).member.Entry.ID.Prefix(), NewestAge: 500}
+		call.Hear(peer.ID{9}, known, time.Second)
+
+		if got := call.Overlooked(w.now, w.instances); strings.Contains(got, "did not know c") != c.isDoubted {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
 func TestTheSuccessorOfAnInstanceThatACallHasAwaitedIsLeftOutUnlessItHasAResult(t *testing.T) {
 	for hasResult, want := range map[bool]string{false: "b2", true: ""} {
 		w := &cluster{now: epoch}
