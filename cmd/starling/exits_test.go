@@ -188,9 +188,13 @@ func listenSilently(t *testing.T, asked func()) {
 // The signal arrives as soon as a command waits for the sidecar, for standard input or for a named pipe.
 func TestASignalEndsEachCommandThatWaits(t *testing.T) {
 	quick.SkipHeavy(t)
-	pipe := filepath.Join(t.TempDir(), "pipe")
-	eachSample(pipe, func(c *cobra.Command, line []string) {
+	eachSample("$FILE", func(c *cobra.Command, line []string) {
 		t.Run(c.Name(), func(t *testing.T) {
+			// An interrupted command can still open its pipe, which must not interrupt the next one.
+			pipe := filepath.Join(t.TempDir(), "pipe")
+			for at := range line {
+				line[at] = strings.ReplaceAll(line[at], "$FILE", pipe)
+			}
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
 			listenSilently(t, interrupt)
