@@ -25,7 +25,7 @@ func TestServedMethodsAreSavedBeforeTheStateFolderExists(t *testing.T) {
 	}
 }
 
-// Only a sidecar of 0.16.0 has written members.
+// Only old files have members.
 func TestTheNoteOfServingMembersExpiresAndTheMethodsDoNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &Node{servedPath: filepath.Join(t.TempDir(), "served")}

@@ -9,7 +9,7 @@ import (
 const module = "github.com/starlingmesh/starling"
 
 // nextVersion is a copy of the file VERSION, which `make generate` writes.
-const nextVersion = "0.17.0"
+const nextVersion = "0.18.0"
 
 // Version returns the version of this module in the running binary. Between releases, it is the next version with the
 // suffix -dev, and the commit if that is known.

@@ -5,5 +5,5 @@ type: application
 version: 0.1.0
 dependencies:
   - name: starling
-    version: 0.17.0
+    version: 0.18.0
     repository: file://../starling

@@ -18,8 +18,8 @@ import (
 	"github.com/starlingmesh/starling/node/config"
 )
 
-// previousCommit is the previous release, 0.16.0.
-const previousCommit = "32b31f35"
+// previousCommit is the previous release, 0.17.0.
+const previousCommit = "41ea96ec"
 
 // previousWorld is newWorld with the chart of the previous release.
 func previousWorld(t *testing.T, values string) world {

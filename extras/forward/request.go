@@ -26,8 +26,7 @@ const (
 	WatchKey = "http.watch"
 )
 
-// refusal returns the error for a request that a route does not accept. Callers of the previous release read its first
-// words.
+// refusal returns the error for a request that a route does not accept.
 func refusal(format string, args ...any) error { return fmt.Errorf("the route "+format, args...) }
 
 // IsRefusal reports whether the route of a node did not accept the verb, the path or a header of the caller.

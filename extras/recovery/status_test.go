@@ -9,7 +9,7 @@ import (
 )
 
 func TestTheStatusOfAMarkFollowsItsInstance(t *testing.T) {
-	willReturn := is("b", left, with("starling.forward::returns"))
+	willReturn := is("b", left, returning)
 	sampledOut := podOf("b")
 	sampledOut.Listed = false
 	vary(t, func(s *solo, event story) Status {

@@ -80,7 +80,7 @@ func UnsavedEntries(replies []*starlingv1.NodeVerdict) []*starlingv1.Finding {
 	for _, r := range replies {
 		var s Stats
 		if json.Unmarshal(r.GetPayload().GetData(), &s) != nil || s.Saves == nil {
-			return nil // this member has not replied, or runs 0.16.0, and may be the one that saves them
+			return nil // this member has not replied, and may be the one that saves them
 		}
 		for group, saves := range s.Saves {
 			isSaved[group] = isSaved[group] || saves

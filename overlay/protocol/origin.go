@@ -3,7 +3,7 @@ package protocol
 import "time"
 
 // Origin has the two dates from which a node knows whether its cluster accepts an old file, in milliseconds since 1970.
-// Package state explains it. The zero value is that of a cluster that has always run, and is what 0.16.0 sends.
+// Package state explains it. The zero value is that of a cluster that has always run.
 type Origin struct {
 	Began  uint64 // when the first node started without a recent file
 	Newest uint64 // the date of the newest old file that any node had at its start

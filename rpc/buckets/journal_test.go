@@ -176,7 +176,6 @@ func TestNothingIsAppendedToTheCutBlockOfAnotherSidecar(t *testing.T) {
 	start(folder, "shop", 2).wantKeys(t, "flags/dark")
 }
 
-// 0.16.0 reads only that block.
 func TestAfterAStopTheFirstBlockHasAllEntries(t *testing.T) {
 	m := start(t.TempDir(), "shop", 1)
 	m.saver.Save(t.Context())

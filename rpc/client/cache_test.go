@@ -239,7 +239,7 @@ func confirmSubscription(f *starlingv1.ClientFrame) []*starlingv1.ServerFrame {
 	return []*starlingv1.ServerFrame{{Frame: &starlingv1.ServerFrame_Registered{Registered: done}}}
 }
 
-// leaselessCache returns a cache whose sidecar sends no lease, like that of the previous release.
+// leaselessCache returns a cache whose sidecar sends no lease.
 func leaselessCache[V any](
 	t *testing.T, o client.CacheOptions, load func(context.Context, string) (V, error),
 ) *client.Cache[V] {

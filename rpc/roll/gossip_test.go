@@ -127,14 +127,3 @@ func TestANodeAsksForTheEndsAgainOnlyAfterAFailure(t *testing.T) {
 		t.Errorf("got %v, want a request for the ends", again)
 	}
 }
-
-func TestASidecarOfThePreviousReleaseGetsNothing(t *testing.T) {
-	w := newWorld(t)
-	a, _ := rememberingX(w)
-	b := w.sidecar("b", "m")
-	b.Entry.Condition = protocol.Condition{}
-
-	if sends := a.Sends(a.sees(b), []peer.ID{b.Entry.ID}); sends != nil {
-		t.Errorf("got %v", sends)
-	}
-}

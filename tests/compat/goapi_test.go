@@ -21,8 +21,6 @@ var (
 	// The generated interfaces of a service grow with the API, and only the project calls the generated codec.
 	generatedChange = regexp.MustCompile(
 		`starlingv1connect\.\w+\.\w+: added$|^- \./rpc/starling/v1\.\(\*\w+\)\.(En|De)code: `)
-	// Connect 2 generates other constructors and streams. The next release deletes this exception.
-	connectChange = regexp.MustCompile(`^- \./rpc/starling/v1/starlingv1connect\.`)
 )
 
 // goBreaks returns the incompatible changes that apidiff finds between the promised packages of two source trees.
@@ -46,11 +44,8 @@ func goBreaks(t *testing.T, was, now string) []string {
 
 func TestGoPackagesKeepTheirAPI(t *testing.T) {
 	begin(t)
-	isAnnounced := strings.Contains(current.read(t, "CHANGELOG.md"), "`connectrpc.com/connect/v2`")
 	for _, b := range goBreaks(t, old.tree, current.tree) {
-		if !isAnnounced || !connectChange.MatchString(b) {
-			t.Error(b)
-		}
+		t.Error(b)
 	}
 }
 

@@ -4,7 +4,6 @@ import { randomUUID } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import type { Connection } from './connection.js';
 import type { CacheLease } from './gen/starling/v1/session_pb.js';
-import { whyNoLease } from './session.js';
 import { type Event, isError } from './types.js';
 
 /** In milliseconds: the life of a lease and of an entry without one, and the time until a key is dropped again. */
@@ -215,7 +214,8 @@ export class WorkerCache<V> implements Cache<V> {
     for (const [key, at] of this.#again) if (at <= now) this.#again.delete(key);
     if (session && this.#open < KEYS_MAX) this.sendUnsent();
     const hasLapsed = running && now >= Math.max(this.#leasedUntil, quietUntil);
-    const why = session ? this.#doubt || whyNoLease(node) : `${node.name || 'this instance'} has no sidecar; start it`;
+    const silent = `the sidecar of ${node.name} does not respond; restart it`;
+    const why = session ? this.#doubt || silent : `${node.name || 'this instance'} has no sidecar; start it`;
     if (hasLapsed) this.#log(`entries of the cache ${this.name} live only 5 seconds: ${why}`);
     else if (this.#hasLapsed && running) this.#log(`entries of the cache ${this.name} have their full life again`);
     this.#hasLapsed = hasLapsed;

@@ -180,11 +180,6 @@ var state = []mutation{
 		property("overlay/internal/state/shared", "TestEachUseOfAKeyHasOnlyItsOwnAdditions"), "R18: ",
 	},
 	{
-		"R18", "a counter is dropped beside a node of the previous release", "overlay/internal/state/drop.go",
-		"return !s.versions.hasPrevious", "return true",
-		test("overlay/internal/sim", "TestNoCounterIsDroppedWhileAMemberOfThePreviousReleaseIsKnown"), "R18: ",
-	},
-	{
 		"R18", "a count gets a keep later, and is dropped", "overlay/internal/state/shared/counter.go",
 		" && (c.Expires > 0 || w.Keep == 0)", "",
 		test("overlay/internal/state/shared", "TestACounterIsKeptIfAnotherCopyMayNeverExpire"), "R10: ",

@@ -56,30 +56,3 @@ func TestExpiredCountersLeaveAndDoNotJoinLaterOnes(t *testing.T) {
 		}
 	})
 }
-
-func TestNoCounterIsDroppedWhileAMemberOfThePreviousReleaseIsKnown(t *testing.T) {
-	w := startSettled(t, 1, 3)
-	host := w.AddHost("")
-	host.HasPrevious = true
-	previous := w.StartOn(host)
-	previous.Contacts(w.Nodes[0].Addr())
-	waitFor(t, w, 20*time.Second, w.Settled)
-	addExpiring(w.Nodes[0], counter, time.Second)
-	want := func(when string, n *Node, entries int) {
-		t.Helper()
-		if got := remembered(n); got != entries {
-			t.Errorf("R18: %s, %v has %d entries, want %d", when, n, got, entries)
-		}
-	}
-	w.Run(time.Minute)
-	want("while it runs", w.Nodes[0], 1)
-
-	w.Crash(previous)
-	w.Run(time.Minute)
-	want("while it is down", w.Nodes[0], 1)
-
-	host.HasPrevious = false
-	w.Restart(previous).Contacts(w.Nodes[0].Addr())
-	w.Run(time.Minute)
-	want("after its upgrade", w.Nodes[0], 0)
-}

@@ -39,17 +39,3 @@ func TestANodeDecidesAboutItsOldFilesOnlyWhenItIsSynced(t *testing.T) {
 		t.Errorf("R17: the decisions are %v, want one refusal", merged)
 	}
 }
-
-func TestANewNodeDropsNothingBeforeItKnowsTheMembers(t *testing.T) {
-	var out protocol.Out
-	now := time.Unix(1_000_000_000, 0)
-	s := NewStates(Default(), emptyRoster{}, now)
-	s.Common.NeighborUp(1, &out)
-	if s.mayDrop() {
-		t.Error("R18: its peer may have a member of 0.16.0")
-	}
-	s.Complete(now, &out)
-	if !s.mayDrop() {
-		t.Error("R18: it drops nothing although it is synced")
-	}
-}

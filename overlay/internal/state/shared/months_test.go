@@ -150,10 +150,10 @@ func small() *Store {
 	return New(Config{RememberFor: Default().RememberFor, Bytes: 200_000}, peer.ID{1})
 }
 
+// Expired counters are dropped, so they block nothing.
 func TestExpiredKeysBlockOnlyTheirBucket(t *testing.T) {
-	for _, op := range []protocol.SharedOp{protocol.SharedPut, protocol.SharedMerge, protocol.SharedAdd} {
+	for _, op := range []protocol.SharedOp{protocol.SharedPut, protocol.SharedMerge} {
 		s, shortLived := small(), protocol.WriteShared{Op: op, Add: 1, Keep: time.Second}
-		s.DropOnlyIf(func() bool { return false }) // as with a member of 0.16.0
 		_, capacity, _ := fill(small(), someDay, "flags", protocol.WriteShared{Value: "on"}, 0)
 		now, keys, refused := fill(s, someDay, "rate", shortLived, time.Minute)
 		if d := s.Deleted(); refused != RefusedDeleted || len(d) != 1 || d[0] != (protocol.SharedDeleted{Bucket: "rate", Keys: keys, Bytes: s.Bytes(), Full: true}) {

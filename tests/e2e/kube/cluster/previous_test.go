@@ -8,8 +8,8 @@ import (
 	"runtime"
 )
 
-// previousCommit is the previous release, 0.16.0.
-const previousCommit = "32b31f35"
+// previousCommit is the previous release, 0.17.0.
+const previousCommit = "41ea96ec"
 
 // downloadPrevious checks out the previous release, and fetches its modules, because the tests have no network.
 func downloadPrevious(ctx context.Context, repository string) error {
