@@ -1,6 +1,20 @@
 /** Which nodes a multicall asks again, and how their results join the earlier ones. */
 
-import { Result, Results, type StarlingError } from './types.js';
+import { Result, Results, StarlingError } from './types.js';
+
+/** The refusals of a sidecar that stops. A caller gets one only after it has waited for the next sidecar all it may. */
+export const fromStoppingSidecar = new WeakSet<StarlingError>();
+
+/** Returns whether nothing was sent, for a reason that passes. */
+export function isRefusedForNow(error: unknown): error is StarlingError {
+  if (!(error instanceof StarlingError) || fromStoppingSidecar.has(error)) return false;
+  return ['NO_OWNER', 'NOT_JOINED', 'TOO_MANY_CALLS', 'CALL_REFUSED'].includes(error.code);
+}
+
+/** Returns whether a refusal ends a multicall that has results. After any other, only the cluster has changed. */
+export function isFinal(refusal: StarlingError): boolean {
+  return fromStoppingSidecar.has(refusal) || ['SHUTTING_DOWN', 'NOT_RUNNING'].includes(refusal.code);
+}
 
 /** Returns the failed results of the nodes on which no process has run the handler, or will run it. */
 export function notExecuted(results: Results): Result[] {

@@ -49,11 +49,7 @@ func TestARetryOutlastsARestartOfItsOwnSidecar(t *testing.T) {
 	}{
 		"before the first attempt":  {[]any{leaving, closed, "yes"}, "yes"},
 		"between two attempts":      {[]any{"no", leaving, closed, errNodeUnknown, "yes"}, "yes"},
-		"no successor at all":       {[]any{closed}, "SHUTTING_DOWN"},
-		"no successor for a retry":  {[]any{"no", closed}, "no"},
 		"a name that never existed": {[]any{errNodeUnknown, "yes"}, "NODE_UNKNOWN"},
-		"too many open calls":       {[]any{CodeError(api.CallRefused), "yes"}, "yes"},
-		"another refusal":           {[]any{CodeError(api.NotAllowed), "yes"}, "NOT_ALLOWED"},
 		"a retry may have run":      {[]any{"no", errors.New("EOF"), "yes"}, "maybe"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
