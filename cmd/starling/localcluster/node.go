@@ -105,8 +105,8 @@ func (b *Node) Pause() {
 // Resume continues a paused sidecar.
 func (b *Node) Resume() { b.sidecar.signal(syscall.SIGCONT); b.sidecar.paused = false }
 
-// Paused reports whether Pause has stopped the sidecar.
-func (b *Node) Paused() bool { return b.sidecar.paused }
+// Paused reports whether Pause has stopped the sidecar, and it still exists.
+func (b *Node) Paused() bool { return b.sidecar.paused && b.Running() }
 
 // Stop ends the sidecar with SIGTERM. It returns when the sidecar has left the cluster and ended.
 func (b *Node) Stop() { b.sidecar.signal(syscall.SIGTERM); <-b.sidecar.gone.Done() }
