@@ -2,7 +2,9 @@ package clienttest_test
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -107,6 +109,30 @@ func TestTheNodesHaveJoinedAndAreReady(t *testing.T) {
 		if err != nil || !s.Joined || !s.Ready {
 			t.Errorf("%s: %+v, %v", name, s, err)
 		}
+	}
+}
+
+// panicking turns the end of a test into a panic with its message.
+type panicking struct{ testing.TB }
+
+func (panicking) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+
+func TestAMistypedNameEndsTheTest(t *testing.T) {
+	cluster := clienttest.Start(panicking{t}, 1)
+	for name, method := range map[string]func(string){
+		"Kill":   cluster.Kill,
+		"Start":  cluster.Start,
+		"Socket": func(node string) { cluster.Socket(node) },
+		"Cut":    func(node string) { cluster.Cut("node-1", node) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if message, _ := recover().(string); !strings.Contains(message, "node1") {
+					t.Errorf("got the message %q, want one that names node1", message)
+				}
+			}()
+			method("node1")
+		})
 	}
 }
 
