@@ -287,9 +287,14 @@ func (c *cluster) order(command string) error {
 	if _, err := fmt.Fprintln(c.input, command); err != nil {
 		return err
 	}
-	_, err := c.read()
+	reply, err := c.read()
+	if err == nil && !confirmation.MatchString(reply) {
+		return fmt.Errorf("%s: %s", command, reply)
+	}
 	return err
 }
+
+var confirmation = regexp.MustCompile(`^(changed|removed|killed|started|paused|resumed) `)
 
 // leave begins an orderly stop of a sidecar, which waits for leaders and open calls for as long as a scenario does.
 func (c *cluster) leave(ctx context.Context, node string) {

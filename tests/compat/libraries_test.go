@@ -103,7 +103,7 @@ func TestTheNodeLibraryKeepsItsTypes(t *testing.T) {
 }
 
 var (
-	privateMember = regexp.MustCompile(`(?m)^\s*(#private;|private .*;)$`)
+	privateMember = regexp.MustCompile(`(?m)^\s*(#private;|private .*;|protected constructor.*;)$`)
 	wordUnion     = regexp.MustCompile(`(\b(Pick|Omit)<[^,\n]*, )?'\w+'( \| '\w+')+`)
 	exportList    = regexp.MustCompile(`export (type )?\{([^}]*)\}`)
 )

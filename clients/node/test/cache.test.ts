@@ -1,4 +1,4 @@
-/** app.cache(). The conformance suite has the scenarios with real sidecars. */
+/** app.cache(). The conformance suite has what all libraries share. */
 
 import assert from 'node:assert/strict';
 import { performance } from 'node:perf_hooks';

@@ -8,13 +8,13 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { App } from '../src/index.js';
 import { Sidecars } from '../src/testing/index.js';
-import { Program, until } from './helpers.js';
+import { childEnv, Program, until } from './helpers.js';
 
 const run = promisify(execFile);
 const packageFolder = new URL('../..', import.meta.url).pathname;
@@ -35,15 +35,28 @@ const findUser = async () => undefined;
 const createReport = async () => {};
 `;
 
+/**
+ * Unpacks the package, which is already built. It links only what the package declares and the examples import, so
+ * that it needs no registry. The tests in tools use `npm install`.
+ */
+async function install(): Promise<void> {
+  const manifest = JSON.parse(await readFile(join(packageFolder, 'package.json'), 'utf8'));
+  const target = join(folder, 'node_modules', manifest.name);
+  await mkdir(target, { recursive: true });
+  await run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], { cwd: packageFolder });
+  await run('tar', ['-xzf', join(folder, `starlingmesh-client-${manifest.version}.tgz`), '--strip-components=1'], {
+    cwd: target,
+  });
+  for (const name of [...Object.keys(manifest.dependencies), 'express', '@types/express', '@types/node']) {
+    const link = join(folder, 'node_modules', name);
+    await mkdir(dirname(link), { recursive: true });
+    await symlink(join(packageFolder, 'node_modules', name), link);
+  }
+}
+
 before(async () => {
   folder = await mkdtemp(join(tmpdir(), 'starlingmesh-'));
-  // The package is already built.
-  await run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], { cwd: packageFolder });
-  const lock = JSON.parse(await readFile(join(packageFolder, 'package-lock.json'), 'utf8'));
-  const locked = (name: string) => `${name}@${lock.packages[`node_modules/${name}`].version}`;
-  const packed = `./starlingmesh-client-${lock.version}.tgz`;
-  const packages = [packed, ...['express', '@types/express', '@types/node'].map(locked)];
-  await run('npm', ['install', '--prefer-offline', '--no-audit', '--no-fund', ...packages], { cwd: folder });
+  await install();
   for (const [, name, text] of page.matchAll(/```js (\S+)\n(.*?)```/gs)) {
     await writeFile(join(folder, name as string), text as string);
   }
@@ -56,7 +69,7 @@ after(() => rm(folder, { recursive: true }));
 
 /** Starts an example with the sidecar at a socket. */
 function start(name: string, socket: string | undefined, env = {}): ChildProcess {
-  const options = { cwd: folder, env: { ...process.env, STARLING_SOCKET: socket, ...env } };
+  const options = { cwd: folder, env: { ...childEnv(), STARLING_SOCKET: socket, ...env } };
   return spawn('node', [name], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
 }
 
@@ -84,7 +97,7 @@ test('the types are correct', async () => {
   const options =
     '--noEmit --allowJs --checkJs --strict --noImplicitAny false --module nodenext --target es2022 --types node';
   const files = ['shop.mjs', 'report.mjs', 'blocked.mjs', 'web.mjs', 'workers.mjs', 'shop.test.mjs', 'snippets.mjs'];
-  files.push('server.mjs', 'mesh.mjs');
+  files.push('server.mjs', 'mesh.mjs', 'cluster.mjs');
   const checked = await run(tsc, [...options.split(' '), ...files], { cwd: folder }).catch(error => error);
   assert.equal(checked.stdout, '');
 });
@@ -312,5 +325,20 @@ test('the example for topics loads its state from the others', async () => {
 });
 
 test('the test of the page passes', async () => {
-  await run('node', ['--test', 'shop.test.mjs'], { cwd: folder });
+  await run('node', ['--test', 'shop.test.mjs'], { cwd: folder, env: standalone() });
 });
+
+test('two tests share the cluster of the page', async () => {
+  const program = `
+    import { accessSync } from 'node:fs';
+    import { test } from 'node:test';
+    import { cluster } from './cluster.mjs';
+    for (const name of ['first', 'second']) test(name, () => accessSync(cluster.sockets['node-3']));`;
+  await writeFile(join(folder, 'shared.test.mjs'), program);
+  await run('node', ['--test', 'shared.test.mjs'], { cwd: folder, env: standalone() });
+});
+
+/** A child that inherits NODE_TEST_CONTEXT takes itself for a part of this run, and `node --test` then runs nothing. */
+function standalone(): NodeJS.ProcessEnv {
+  return { ...childEnv(), NODE_TEST_CONTEXT: undefined };
+}

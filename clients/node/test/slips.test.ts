@@ -2,15 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { App, AppError, Payload, StarlingError } from '../src/index.js';
 import { Mesh } from '../src/testing/index.js';
-import { Log, onGap } from './helpers.js';
+import { Log, onGap, PATIENCE } from './helpers.js';
 
-async function start(mesh: Mesh, options: object = {}): Promise<App> {
+// The tests share a sidecar, because they leave nothing in it.
+const mesh = await Mesh.start({ nodes: 1 });
+after(() => mesh.close());
+
+async function start(options: object = {}): Promise<App> {
   const app = new App('test', { socket: mesh.sockets['node-1'] as string, ...options });
   await app.start();
   return app;
@@ -19,21 +23,20 @@ async function start(mesh: Mesh, options: object = {}): Promise<App> {
 test('a string as groups, a number as a tag, empty JSON and an unused Map work in silence', async () => {
   const logger = new Log();
   const tags: any = { shard: 7 };
-  await using mesh = await Mesh.start({ nodes: 1 });
-  await using app = await start(mesh, { logger, groups: 'users', tags });
+  await using app = await start({ logger, groups: 'users', tags });
   await app.handle('set', () => new Map());
   await app.handle('empty', () => new Payload(undefined, 'application/json'));
 
   await app.abcast('set');
 
+  assert.ok(await app.waitForPeers(1, { group: 'users', tags, timeout: PATIENCE }));
   assert.deepEqual((await app.multicall('empty', 1, { group: 'users', tags })).replies, [undefined]);
   assert.equal(logger.text, '');
 });
 
 test('what is ignored causes a warning', async () => {
   const logger = new Log();
-  await using mesh = await Mesh.start({ nodes: 1 });
-  await using app: any = await start(mesh, { logger });
+  await using app: any = await start({ logger });
   for (const [named, slip] of Object.entries({
     'option group;': () => new App('other', { logger, group: 'users' } as object),
     'option groups': () => app.handle('m', onGap, { groups: [] }),
@@ -47,8 +50,7 @@ test('what is ignored causes a warning', async () => {
 });
 
 test('the details of an error are taken when it is thrown', async () => {
-  await using mesh = await Mesh.start({ nodes: 1 });
-  await using app = await start(mesh);
+  await using app = await start();
   await app.handle('m', () => {
     const details = [1];
     queueMicrotask(() => details.pop());
@@ -59,8 +61,7 @@ test('the details of an error are taken when it is thrown', async () => {
 });
 
 test('an aborted loop over changes keeps no memory', async () => {
-  await using mesh = await Mesh.start({ nodes: 1 });
-  await using app = await start(mesh);
+  await using app = await start();
   const mirror = await app.bucket('b').mirror();
   const abortLoop = async () => {
     const stop = new AbortController();
@@ -81,8 +82,7 @@ test('an aborted loop over changes keeps no memory', async () => {
 test('a canceled leader ends in silence if the stopping sidecar refuses its write', async () => {
   const logger = new Log();
   const stop = new AbortController();
-  await using mesh = await Mesh.start({ nodes: 1 });
-  await using app = await start(mesh, { logger });
+  await using app = await start({ logger });
   const work = async (lost: AbortSignal) => {
     setImmediate(() => stop.abort());
     await once(lost, 'abort');
@@ -97,8 +97,7 @@ test('a canceled leader ends in silence if the stopping sidecar refuses its writ
 test('an AppError for a caller that no longer needs it is not logged', async () => {
   const logger = new Log();
   const stop = new AbortController();
-  await using mesh = await Mesh.start({ nodes: 1 });
-  await using app = await start(mesh, { logger });
+  await using app = await start({ logger });
   await app.handle('find', async request => {
     setImmediate(() => stop.abort());
     await once(request.signal, 'abort');

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { afterEach, test } from 'node:test';
 import { App, AppError, configureValues, Payload } from '../src/index.js';
-import { Mesh } from '../src/testing/index.js';
 import { settings } from '../src/values.js';
 import { Agent } from './helpers.js';
 
@@ -84,41 +83,38 @@ test('a stored value opens, unless the application asks for strict', () => {
   assert.throws(text, TypeError);
 });
 
-test('keys and names with half of a surrogate pair are refused, by a sidecar and by a Mesh', async () => {
+test('keys and names with half of a surrogate pair are refused', async () => {
   await using agent = await Agent.start();
-  await using mesh = await Mesh.start({ nodes: 1 });
   const bad = 'half \ud83d';
-  for (const socket of [agent.socket, mesh.sockets[node] as string]) {
-    await using app = await agent.started({ socket });
-    const bucket = app.bucket('b');
-    await app.publish('t', 1, { metadata: { k: 'valid' } });
-    for (const request of [
-      () => bucket.put(bad),
-      () => bucket.hold(bad),
-      () => bucket.hold(bad, 1, { required: false }),
-      () => bucket.add(bad),
-      () => bucket.delete(bad),
-      () => bucket.entries({ prefix: bad }),
-      () => app.bucket(bad).put('k'),
-      () => app.bucket(bad).mirror(),
-      () => app.conflicts(bad),
-      () => app.lead(bad, () => {}),
-      () => app.owner(bad),
-      () => app.handle(bad, () => {}),
-      () => app.handle('m', () => {}, { group: bad }),
-      () => app.subscribe(bad, () => {}, { onGap: () => {} }),
-      () => app.call(bad, 1, { node }),
-      () => app.multicall('m', 1, { tags: { [bad]: 'v' } }),
-      () => app.cast('m', 1, { key: bad, noWait: true }),
-      () => app.publish(bad, 1, { noWait: true }),
-      () => app.publish(bad, 1, { confirm: 'node' }),
-      () => app.publish('t', 1, { metadata: { k: bad }, noWait: true }),
-    ]) {
-      await assert.rejects(request, { code: 'BAD_REQUEST', executed: 'no' }, String(request));
-    }
-    await bucket.put('whole \u{1f600}');
-    assert.equal((await bucket.entries()).length, 1);
+  await using app = await agent.started();
+  const bucket = app.bucket('b');
+  await app.publish('t', 1, { metadata: { k: 'valid' } });
+  for (const request of [
+    () => bucket.put(bad),
+    () => bucket.hold(bad),
+    () => bucket.hold(bad, 1, { required: false }),
+    () => bucket.add(bad),
+    () => bucket.delete(bad),
+    () => bucket.entries({ prefix: bad }),
+    () => app.bucket(bad).put('k'),
+    () => app.bucket(bad).mirror(),
+    () => app.conflicts(bad),
+    () => app.lead(bad, () => {}),
+    () => app.owner(bad),
+    () => app.handle(bad, () => {}),
+    () => app.handle('m', () => {}, { group: bad }),
+    () => app.subscribe(bad, () => {}, { onGap: () => {} }),
+    () => app.call(bad, 1, { node }),
+    () => app.multicall('m', 1, { tags: { [bad]: 'v' } }),
+    () => app.cast('m', 1, { key: bad, noWait: true }),
+    () => app.publish(bad, 1, { noWait: true }),
+    () => app.publish(bad, 1, { confirm: 'node' }),
+    () => app.publish('t', 1, { metadata: { k: bad }, noWait: true }),
+  ]) {
+    await assert.rejects(request, { code: 'BAD_REQUEST', executed: 'no' }, String(request));
   }
+  await bucket.put('whole \u{1f600}');
+  assert.equal((await bucket.entries()).length, 1);
 });
 
 test('by default, a value that JSON would change is an error that names its place', () => {
@@ -169,23 +165,20 @@ test('whatever a handler throws, its caller gets a result and the connection sta
   assert.deepEqual(codes, ['error', 'error', 'a', 'reply_too_large', '404']);
 });
 
-test('counters are exact, in a sidecar and in a Mesh', async () => {
+test('counters are exact', async () => {
   await using agent = await Agent.start();
-  await using mesh = await Mesh.start({ nodes: 1 });
-  for (const socket of [agent.socket, mesh.sockets[node] as string]) {
-    await using app = await agent.started({ socket });
-    const bytes = app.bucket('bytes');
-    Object.assign(settings, defaults);
-    await assert.rejects(bytes.add('rounded', 2 ** 53), RangeError);
-    configureValues({ strict: false });
-    assert.equal(await bytes.add('rounded', 2 ** 53), 2 ** 53);
-    Object.assign(settings, defaults);
-    assert.equal(await bytes.add('rounded', 2), 2 ** 53 + 2); // an error would invite the caller to add again
-    configureValues({ strict: true });
-    assert.equal(await bytes.add('sent', 2n ** 53n), 2n ** 53n);
-    await assert.rejects(bytes.add('sent'), { code: 'SUM_TOO_LARGE', executed: 'yes', message: /9007199254740993/ });
-    await assert.rejects(bytes.add('sent', 2 ** 53), RangeError);
-    await assert.rejects(bytes.add('sent', 2n ** 63n), RangeError);
-    assert.equal((await bytes.mirror()).value('sent'), 2n ** 53n + 1n);
-  }
+  await using app = await agent.started();
+  const bytes = app.bucket('bytes');
+  Object.assign(settings, defaults);
+  await assert.rejects(bytes.add('rounded', 2 ** 53), RangeError);
+  configureValues({ strict: false });
+  assert.equal(await bytes.add('rounded', 2 ** 53), 2 ** 53);
+  Object.assign(settings, defaults);
+  assert.equal(await bytes.add('rounded', 2), 2 ** 53 + 2); // an error would invite the caller to add again
+  configureValues({ strict: true });
+  assert.equal(await bytes.add('sent', 2n ** 53n), 2n ** 53n);
+  await assert.rejects(bytes.add('sent'), { code: 'SUM_TOO_LARGE', executed: 'yes', message: /9007199254740993/ });
+  await assert.rejects(bytes.add('sent', 2 ** 53), RangeError);
+  await assert.rejects(bytes.add('sent', 2n ** 63n), RangeError);
+  assert.equal((await bytes.mirror()).value('sent'), 2n ** 53n + 1n);
 });

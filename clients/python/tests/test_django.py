@@ -70,6 +70,7 @@ def test_only_workers_serve_and_they_find_a_late_sidecar(programs: Programs, app
             until(lambda: len(set(replies(app, server)) - old) == 2)
 
 
+@pytest.mark.variant
 def test_runserver_serves_only_the_new_code(programs: Programs, app: App) -> None:
     server = programs.python("-m", "django", "runserver", "127.0.0.1:0")
     source = programs.directory / "mysite/mesh.py"

@@ -20,14 +20,12 @@ HEAD = """
 """
 
 
-@pytest.mark.parametrize("cluster", ["", "Mesh(nodes=1).__enter__().sockets['node-1']"], ids=["sidecar", "Mesh"])
-def test_a_busy_app_forks_without_a_warning_and_loses_nothing(programs: Programs, cluster: str) -> None:
+def test_a_busy_app_forks_without_a_warning_and_loses_nothing(programs: Programs) -> None:
     program = programs.code(f"""{HEAD}
         import logging, queue
-        from starlingmesh.testing import Mesh
 
         logging.getLogger("starlingmesh").addFilter(lambda record: "forked after" not in record.msg)
-        app, events, casts = starlingmesh.App(socket={cluster or "''"}), queue.Queue(), queue.Queue()
+        app, events, casts = starlingmesh.App(), queue.Queue(), queue.Queue()
         app.handle("m")(lambda request: casts.put((request.value, len(app.members()))))
         app.subscribe("t", on_gap=lambda: print("gap"))(lambda event: events.put(event.value))
         with app, app.lead("role") as role:

@@ -27,8 +27,9 @@ def test_no_result_of_an_isolated_node_looks_complete(agent: Agent, directory: P
         agent(discovery={"sources": [{"kind": "static", "contacts": [f"127.0.0.1:{silent.getsockname()[1]}"]}]})
         with App(socket=str(directory / "api.sock")) as app:
             app.handle("m")(lambda request: "here")
-            assert app.multicall("m", timeout=PATIENCE).incomplete
-            assert app.status().phase == "isolated"
+            until(lambda: app.status().phase == "isolated")
+            # A call to all would wait for the silent address. After a minute of that, reads raise no error.
+            assert app.multicall("m", nodes=["a"], timeout=PATIENCE).incomplete
             assert app.call("m", key="k").incomplete
             assert app.bucket("b").mirror(PATIENCE).incomplete
             assert app.members().incomplete
@@ -36,13 +37,14 @@ def test_no_result_of_an_isolated_node_looks_complete(agent: Agent, directory: P
                 app.bucket("b").entries,
                 app.conflicts,
                 lambda: app.owns("k"),
-                lambda: list(app.multicall_stream("m")),
+                lambda: list(app.multicall_stream("m", nodes=["a"])),
             ]
             values: list[object] = [[], [], True, None]
             for read, value in zip(reads, values, strict=True):
                 with pytest.raises(IncompleteError) as raised:
                     read()
                 assert raised.value.value == value
+            assert app.multicall("m", timeout=2).incomplete
 
 
 def test_a_subscription_that_hangs_does_not_keep_the_credit_of_the_others(agent: Agent, directory: Path) -> None:

@@ -112,7 +112,7 @@ def test_only_an_app_that_serves_in_the_master_of_uwsgi_warns(
 
 
 @pytest.mark.parametrize("first", ["", "import starlingmesh; "], ids=["patched first", "imported first"])
-@pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
+@pytest.mark.parametrize("patch", PATCHES)
 def test_an_app_works_with_greenlets(programs: Programs, patch: str, first: str) -> None:
     code = f"""if True:
         {first}{patch}
@@ -135,7 +135,7 @@ def test_an_app_works_with_greenlets(programs: Programs, patch: str, first: str)
     assert (program.wait(), program.output) == (0, "5 messages\n")
 
 
-def test_mesh_works_with_the_pure_python_protobuf(programs: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_library_works_with_the_pure_python_protobuf(programs: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
     program = programs.code("""
         from starlingmesh.testing import Mesh
@@ -143,6 +143,7 @@ def test_mesh_works_with_the_pure_python_protobuf(programs: Programs, monkeypatc
             app.handle("m")(lambda request: 1)
             app.subscribe("t", on_gap=lambda: None)(lambda event: None)
             app.bucket("b").put("k", 2)
+            app.wait_for_peers(1, serving="m", timeout=60)
             with app.lead("role"):
                 values = app.multicall("m", serving="m").values
                 print([member.self for member in app.members()], values, app.owns("k", method="m"))

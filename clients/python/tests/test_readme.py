@@ -128,9 +128,11 @@ def test_the_report_prints_what_the_page_shows(directory: Path) -> None:
     "command",
     [
         "uvicorn --uds http --loop asyncio",
-        "uvicorn --uds http --loop uvloop",
-        "gunicorn -b unix:http -k uvicorn_worker.UvicornWorker",
-        "gunicorn -b unix:http -k uvicorn_worker.UvicornWorker --preload",
+        *variants(
+            "uvicorn --uds http --loop uvloop",
+            "gunicorn -b unix:http -k uvicorn_worker.UvicornWorker",
+            "gunicorn -b unix:http -k uvicorn_worker.UvicornWorker --preload",
+        ),
     ],
 )
 def test_the_example_for_asyncio_in_its_servers(programs: Programs, app: App, command: str) -> None:
@@ -174,7 +176,7 @@ def test_the_total_for_asyncio_is_incomplete_if_an_instance_is_left_out(director
 
 
 @pytest.mark.parametrize("preload", [[], ["--preload"]], ids=["", "preload"])
-@pytest.mark.parametrize("worker", ["sync", "gthread", "gevent"])
+@pytest.mark.parametrize("worker", ["sync", *variants("gthread", "gevent")])
 def test_the_service_in_gunicorn(programs: Programs, app: App, worker: str, preload: list[str]) -> None:
     options = ["-c", "hooks.py", "-b", "unix:http", "-w", "2", "-k", worker, *preload]
     server = programs.python("-m", "gunicorn", *options, "service:application")
@@ -185,7 +187,7 @@ def test_the_service_in_gunicorn(programs: Programs, app: App, worker: str, prel
     stop(server)
 
 
-@pytest.mark.parametrize("worker", ["sync", "gevent"])
+@pytest.mark.parametrize("worker", ["sync", *variants("gevent")])
 def test_a_worker_of_gunicorn_leads(programs: Programs, app: App, worker: str) -> None:
     options = ["-c", "job_hooks.py", "-b", "unix:http", "-w", "2", "-k", worker]
     server = programs.python("-m", "gunicorn", *options, "service:application")
@@ -276,6 +278,23 @@ def test_the_example_for_topics_loads_its_state_from_the_others(
 
 def test_the_test_of_the_page_passes(directory: Path) -> None:
     runpy.run_path(str(directory / "test_shop.py"))["test_total"]()
+
+
+def test_two_tests_share_the_fixture_of_the_page(directory: Path) -> None:
+    (directory / "test_shared.py").write_text("""if True:
+        import os, pytest
+        sockets = set()
+
+        @pytest.mark.parametrize("turn", [1, 2])
+        def test(cluster, turn):
+            sockets.add(cluster.sockets["node-3"])
+            assert [os.path.exists(path) for path in sockets] == [True]
+    """)
+    program = Program(directory, "", "-m", "pytest", "--disable-plugin-autoload", "test_shared.py")
+    try:
+        assert program.wait() == 0, program.output
+    finally:
+        program.kill()
 
 
 def test_sidecars_finds_the_binary_of_the_environment(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:

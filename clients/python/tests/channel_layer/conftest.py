@@ -11,7 +11,7 @@ from starlingmesh.testing import Sidecars
 from .backends import Backend, Redis, Starling, redis_server
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def shared_cluster() -> Iterator[Sidecars]:
     with Sidecars(nodes=3) as cluster:
         yield cluster

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from support import PATIENCE, until
+from support import PATIENCE, until, variants
 from websockets.exceptions import ConnectionClosed
 
 from .backends import Backend, Server, Starling
@@ -102,7 +102,7 @@ class Instance:
             self.sent[text] = began
 
 
-@pytest.mark.parametrize("kind", ["failing", "with_redis"], ids=["starling", "with_redis"])
+@pytest.mark.parametrize("kind", [*variants("failing"), "with_redis"], ids=["starling", "with_redis"])
 def test_in_a_rolling_restart_no_client_misses_a_message_without_a_gap(
     kind: str, request: pytest.FixtureRequest
 ) -> None:

@@ -102,7 +102,7 @@ signal.pause()
     assert (program.wait(), program.output) == (-signal.SIGTERM, "")
 
 
-@pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
+@pytest.mark.parametrize("patch", PATCHES)
 def test_the_layer_works_with_greenlets(starling: Starling, patch: str) -> None:
     code = """
 channel = async_to_sync(layer.new_channel)()
@@ -116,7 +116,7 @@ print("received", async_to_sync(layer.receive)(channel)["number"], async_to_sync
     assert program.wait() == 0
 
 
-@pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
+@pytest.mark.parametrize("patch", PATCHES)
 def test_with_greenlets_the_layer_logs_and_survives_a_restart_of_the_sidecar(alone: Starling, patch: str) -> None:
     code = """
 channel = async_to_sync(layer.new_channel)()
