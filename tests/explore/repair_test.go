@@ -4,10 +4,12 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 // repair does what an operator does in the end. It returns the calls that still fail.
-func (w *world) repair() (failed []*call) {
+func (w *trial) repair() (failed []*call) {
 	const (
 		patience = 90 * time.Second // after each round of advice
 		rounds   = 4
@@ -17,7 +19,7 @@ func (w *world) repair() (failed []*call) {
 	w.do(event{action: "undrain", target: targetAll})
 	w.awaitStops(w.slots)
 	w.trace("the operator retires the machines that are off, and starts what is missing on the others")
-	w.retire(slices.DeleteFunc(slices.Clone(w.slots), func(m *machine) bool { return m.isOn }))
+	w.retire(slices.DeleteFunc(slices.Clone(w.slots), func(m *machine) bool { return m.IsOn }))
 	for _, m := range w.slots {
 		w.startSidecar(m)
 		w.startApp(m)
@@ -43,11 +45,11 @@ func (w *world) repair() (failed []*call) {
 
 // followAdvice forgets the instances that the error of a call names, if it advises that and they are retired. If the
 // error blames the source, it restarts a sidecar that has old seeds for its gossip, because no reload applies those.
-func (w *world) followAdvice(c *call) {
+func (w *trial) followAdvice(c *call) {
 	m := w.all[c.from]
 	names := func(words string) bool { return strings.Contains(c.failure(), words) }
-	blamesSource := names("source "+byGossip) || names("discovery names") || names("none of its seeds")
-	if w.discovery == byGossip && blamesSource && !slices.Equal(m.saved, m.contacts) {
+	blamesSource := names("source "+world.Gossip) || names("discovery names") || names("none of its seeds")
+	if w.discovery == world.Gossip && blamesSource && !slices.Equal(m.Saved, m.Contacts) {
 		w.stopSidecar(m)
 		w.awaitStops([]*machine{m})
 		w.startSidecar(m)
@@ -63,14 +65,14 @@ func (w *world) followAdvice(c *call) {
 		}
 	}
 	for _, name := range absent {
-		if !slices.ContainsFunc(w.slots, func(s *machine) bool { return s.name == name && !s.isRetired }) {
+		if !slices.ContainsFunc(w.slots, func(s *machine) bool { return s.Name == name && !s.isRetired }) {
 			w.forgetAt(m, name)
 		}
 	}
 }
 
 // awaitRecoveries gives the follow-ups that results have promised a few minutes.
-func (w *world) awaitRecoveries() {
+func (w *trial) awaitRecoveries() {
 	const patience = 3 * time.Minute
 	isOpen := func(c *call) bool {
 		return slices.ContainsFunc(w.all, func(m *machine) bool { return w.awaitsRecovery(c, m) })

@@ -3,25 +3,21 @@ package operations
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/testing/quick"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 // Package recovery checks this with a hundred callers, which would need minutes as whole nodes.
 func TestACallInAnOutageDoesNotWriteForEachAbsentInstance(t *testing.T) {
-	quick.SkipHeavy(t)
-	t.Parallel()
-	source := newSource(t, kindFile)
-	synctest.Test(t, func(t *testing.T) {
+	withSource(t, world.File, func(t *testing.T, source *world.Source) {
 		f := newFarm(t, source, *from, byMulticall, 12, 1)
 		all := slices.Clone(f.all)
 		callers := all[:7]
 		lost := all[7:]
 		writes := func() (sum float64) {
 			for _, w := range callers {
-				sum += w.of.Metrics()[writesMetric]
+				sum += w.of.Node.Metrics()[writesMetric]
 			}
 			return sum
 		}
@@ -50,7 +46,7 @@ func TestACallInAnOutageDoesNotWriteForEachAbsentInstance(t *testing.T) {
 		}
 		f.Sleep(settleTime)
 		f.wantFresh("the outage", func(i *instance) int {
-			if slices.Index(f.instances, i) < len(callers) {
+			if slices.Index(f.Machines, i) < len(callers) {
 				return 0
 			}
 			return 1

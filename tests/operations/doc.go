@@ -1,8 +1,7 @@
 // Package operations checks the outcome of calls against the truth, during ordinary operation.
 //
-// Its tests run whole nodes in virtual time. They deploy, scale, stop and restart instances at random, for each kind of
-// discovery source, while one node makes calls. They record which application ran each call, which applications served
-// users, and what the source listed. Then they compare that with the results.
+// Its tests deploy, scale, stop and restart instances at random, for each kind of discovery source, while one node
+// makes calls. Package world records what is true meanwhile, and they compare that with the results.
 //
 // Package explore judges overlapping events. Here they come one after another, so the rules can demand more: no
 // needless wait, failure or recovery. They also judge rolling calls, calls to a workload, and abcasts to a method. A

@@ -3,11 +3,10 @@ package operations
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/internal/testing/race"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 const (
@@ -18,17 +17,17 @@ const (
 
 // inCrowd runs a test with many instances that all call. The quick tests have only a few.
 func inCrowd(t *testing.T, size int, test func(t *testing.T, f *farm)) {
-	t.Parallel()
 	if testing.Short() {
 		size = 4
 	}
-	source := newSource(t, kindFile)
-	synctest.Test(t, func(t *testing.T) { test(t, newFarm(t, source, *from, byMulticall, size, 1)) })
+	withSource(t, world.File, func(t *testing.T, source *world.Source) {
+		test(t, newFarm(t, source, *from, byMulticall, size, 1))
+	})
 }
 
 func (f *farm) sum(metric string) (sum float64) {
 	for _, w := range f.all {
-		sum += w.of.Metrics()[metric]
+		sum += w.of.Node.Metrics()[metric]
 	}
 	return sum
 }
@@ -46,10 +45,10 @@ func (f *farm) costOfACall() (writes, bytes float64) {
 // replaceAll is a deployment in which each instance gets a new name.
 func (f *farm) replaceAll() {
 	for _, old := range slices.Clone(f.all) {
-		i := f.list()
+		i := f.addListed()
 		i.Start()
 		f.startWorkers(i)
-		f.set(old.of, func(f *facts) { f.listed = false })
+		f.list(old.of, world.Unlisted)
 		f.change(func() { f.all = f.all[1:] })
 		f.Sleep(3 * time.Second)
 		old.Kill()
@@ -58,7 +57,6 @@ func (f *farm) replaceAll() {
 }
 
 func TestDeploymentsDoNotMakeTheCallsOfThirtyNodesDearer(t *testing.T) {
-	quick.SkipHeavy(t)
 	inCrowd(t, race.Size(30, 8), func(t *testing.T, f *farm) {
 		f.costOfACall() // the callers open their connections
 		_, before := f.costOfACall()
@@ -76,7 +74,6 @@ func TestDeploymentsDoNotMakeTheCallsOfThirtyNodesDearer(t *testing.T) {
 }
 
 func TestAHundredSlowCallersNeitherFailNorFlush(t *testing.T) {
-	quick.SkipHeavy(t)
 	inCrowd(t, race.Size(100, 20), func(t *testing.T, f *farm) {
 		f.change(func() { f.takes = 700 * time.Millisecond })
 		writes, bytes := f.costOfACall()

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 var (
@@ -29,11 +29,11 @@ func runs(kinds int) uint64 {
 
 func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
 	quick.SkipHeavy(t)
-	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic, kindGossip}
+	kinds := []string{world.Kubernetes, world.DNS, world.File, world.Seeds, world.Gossip}
 	for seed := *from; seed < *from+runs(len(kinds)); seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
-			run(t, kind, seed, func(w *world) {
+			run(t, kind, seed, func(w *site) {
 				for range 4 {
 					w.operate(operations[w.random.IntN(len(operations))])
 				}
@@ -45,14 +45,14 @@ func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
 // Few random runs would miss some operations.
 func TestOutcomesAreTrueInEachOperation(t *testing.T) {
 	quick.SkipHeavy(t)
-	for _, kind := range []string{kindKubernetes, kindDNS, kindStatic, kindGossip} {
+	for _, kind := range []string{world.Kubernetes, world.DNS, world.Seeds, world.Gossip} {
 		t.Run(kind, func(t *testing.T) {
-			run(t, kind, *from, func(w *world) {
+			run(t, kind, *from, func(w *site) {
 				for _, o := range operations {
 					w.operate(o)
 				}
-				if w.source.isComplete() {
-					w.operate(operation{"a long outage of the sidecar", (*world).loseSidecarForLong})
+				if w.Source.ListsAll() {
+					w.operate(operation{"a long outage of the sidecar", (*site).loseSidecarForLong})
 				}
 			})
 		})
@@ -60,18 +60,17 @@ func TestOutcomesAreTrueInEachOperation(t *testing.T) {
 }
 
 // run makes calls during some operations, and checks them.
-func run(t *testing.T, kind string, seed uint64, operate func(*world)) {
-	t.Parallel()
-	s := newSource(t, kind)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, s, seed)
+func run(t *testing.T, kind string, seed uint64, operate func(*site)) {
+	withSource(t, kind, func(t *testing.T, s *world.Source) {
+		w := newSite(t, s, seed)
 		var calls []*call
 		var calling sync.WaitGroup
 		stop := make(chan struct{})
 		calling.Go(func() { calls = w.callUntil(stop, rand.New(rand.NewPCG(seed, 2))) })
-		calling.Go(func() { w.purgeUntil(stop, rand.New(rand.NewPCG(seed, 3))) })
+		stopPurging := w.keepDoing(0, 2*time.Second, w.purge)
 		operate(w)
 		close(stop)
+		stopPurging()
 		calling.Wait()
 		w.Sleep(time.Until(w.lastChange().Add(recoveryTime)))
 		w.check(calls)
@@ -86,13 +85,13 @@ type call struct {
 	workload      string // empty: all instances
 	isRolling     bool
 	began, ended  time.Time
-	from          *instance // nil for world.caller
+	from          *instance // nil for site.caller
 }
 
 // timeout is that of all calls. It is longer than all delays that the rules allow.
 const timeout = 3 * time.Second
 
-func (w *world) callUntil(stop <-chan struct{}, random *rand.Rand) (calls []*call) {
+func (w *site) callUntil(stop <-chan struct{}, random *rand.Rand) (calls []*call) {
 	for {
 		// After a long pause, the sidecar has had no reason to query its source.
 		pauses := []time.Duration{100 * time.Millisecond, time.Second, time.Second, 8 * time.Second}
@@ -117,7 +116,7 @@ func (w *world) callUntil(stop <-chan struct{}, random *rand.Rand) (calls []*cal
 			opts = append(opts, client.InWorkload(c.workload))
 		}
 		var err error
-		c.Results, err = w.caller.Client().Multicall(w.t.Context(), method, client.Text(c.body), opts...)
+		c.Results, err = w.caller.Node.Client().Multicall(w.t.Context(), method, client.Text(c.body), opts...)
 		if err != nil {
 			w.t.Error(err)
 			return calls
@@ -131,50 +130,50 @@ func (w *world) callUntil(stop <-chan struct{}, random *rand.Rand) (calls []*cal
 // healthy or removed.
 type operation struct {
 	name string
-	do   func(*world, *instance)
+	do   func(*site, *instance)
 }
 
 var operations = []operation{
-	{"a deployment", (*world).replaceAll},
-	{"a replaced instance", (*world).replace},
-	{"a scale-out", func(w *world, _ *instance) { w.deploy() }},
-	{"a scale-in", (*world).remove},
-	{"maintenance", (*world).maintain},
-	{"a restart of the sidecar", (*world).restartSidecar},
-	{"a crash of the sidecar", (*world).crashSidecar},
-	{"a restart of the application", (*world).restartApp},
-	{"a pause", (*world).pause},
-	{"a partition", (*world).cutOff},
-	{"a lost machine", (*world).lose},
-	{"an instance without a sidecar", (*world).deployBare},
-	{"a wrong certificate", (*world).breakRoute},
-	{"a source that is away", (*world).loseSource},
-	{"an upgrade of the sidecars", (*world).upgrade},
-	{"restarts behind a partition", (*world).restartBehindPartition},
-	{"a deployment during an outage", (*world).replaceDuringOutage},
+	{"a deployment", (*site).replaceAll},
+	{"a replaced instance", (*site).replace},
+	{"a scale-out", func(w *site, _ *instance) { w.deploy() }},
+	{"a scale-in", (*site).remove},
+	{"maintenance", (*site).maintain},
+	{"a restart of the sidecar", (*site).restartSidecar},
+	{"a crash of the sidecar", (*site).crashSidecar},
+	{"a restart of the application", (*site).restartApp},
+	{"a pause", (*site).pause},
+	{"a partition", (*site).cutOff},
+	{"a lost machine", (*site).lose},
+	{"an instance without a sidecar", (*site).deployBare},
+	{"a wrong certificate", (*site).breakRoute},
+	{"a source that is away", (*site).loseSource},
+	{"an upgrade of the sidecars", (*site).upgrade},
+	{"restarts behind a partition", (*site).restartBehindPartition},
+	{"a deployment during an outage", (*site).replaceDuringOutage},
 }
 
 // longest is the longest time for which an instance is broken. The member list reports it only for a minute.
 const longest = 100 * time.Second
 
-func (w *world) operate(o operation) {
+func (w *site) operate(o operation) {
 	if len(w.running) < 2 {
 		w.deploy()
 	}
 	victim := w.running[w.random.IntN(len(w.running))]
-	w.t.Logf("%v: %s, at %s", time.Since(w.began), o.name, victim.Name)
+	w.t.Logf("%v: %s, at %s", time.Since(w.Began), o.name, victim.Name)
 	o.do(w, victim)
 	w.sleepUpTo(20 * time.Second)
 }
 
-func (w *world) replaceAll(*instance) {
+func (w *site) replaceAll(*instance) {
 	for _, old := range slices.Clone(w.running) {
 		w.replace(old)
 	}
 }
 
 // replace stops the old instance before or after it starts the new one.
-func (w *world) replace(old *instance) {
+func (w *site) replace(old *instance) {
 	if w.random.IntN(2) == 0 {
 		w.deploy()
 		w.remove(old)
@@ -185,89 +184,81 @@ func (w *world) replace(old *instance) {
 }
 
 // maintain switches a machine off, and leaves it on the list.
-func (w *world) maintain(i *instance) {
+func (w *site) maintain(i *instance) {
 	w.stopApp(i)
 	w.stopSidecar(i)
-	w.Partition(i.Node)
+	w.Partition(i)
 	w.stayBroken(i, probeLag, longest)
 	w.Heal()
-	w.startSidecar(i)
+	i.Start()
 	w.startApp(i)
 	w.admit(i)
 }
 
-func (w *world) restartSidecar(i *instance) {
+func (w *site) restartSidecar(i *instance) {
 	w.stopSidecar(i)
 	w.stayBroken(i, probeLag, longest/4)
-	w.startSidecar(i)
+	i.Start()
 	w.admit(i)
 }
 
-func (w *world) crashSidecar(i *instance) {
-	w.kill(i)
-	w.set(i, func(f *facts) { f.callable = false })
+func (w *site) crashSidecar(i *instance) {
+	i.Kill()
 	w.stayBroken(i, probeLag, longest)
-	w.startSidecar(i)
+	i.Start()
 	w.admit(i)
 }
 
 // loseSidecarForLong lasts until the member list has dropped the instance. Few random outages do.
-func (w *world) loseSidecarForLong(i *instance) {
-	w.kill(i)
-	w.set(i, func(f *facts) { f.callable = false })
+func (w *site) loseSidecarForLong(i *instance) {
+	i.Kill()
 	w.Sleep(longest)
 	if w.onKubernetes() {
-		w.set(i, func(f *facts) { f.ready, f.serves = false, false })
+		w.withdraw(i, world.Unready)
 		w.Sleep(30 * time.Second)
 	}
-	w.startSidecar(i)
+	i.Start()
 	w.admit(i)
 }
 
-func (w *world) restartApp(i *instance) {
+func (w *site) restartApp(i *instance) {
 	w.stopApp(i)
 	w.stayBroken(i, probeLag, longest/4)
 	w.startApp(i)
 	w.admit(i)
 }
 
-func (w *world) pause(i *instance) {
+func (w *site) pause(i *instance) {
 	i.Pause()
-	w.set(i, func(f *facts) { f.callable = false })
 	w.stayBroken(i, probeLag, longest)
 	i.Resume()
-	w.set(i, func(f *facts) { f.callable = true })
 	w.admit(i)
 }
 
-func (w *world) cutOff(i *instance) {
-	defer w.purgers.wasCutOff(i, time.Now())
-	w.Partition(i.Node)
-	w.set(i, func(f *facts) { f.callable = false })
+func (w *site) cutOff(i *instance) {
+	w.Partition(i)
 	w.stayBroken(i, lostLag, longest)
 	w.Heal()
-	w.set(i, func(f *facts) { f.callable = true })
 	w.admit(i)
 }
 
 // lose switches a machine off without a warning. The platform replaces its instance.
-func (w *world) lose(i *instance) {
-	w.running = slices.DeleteFunc(w.running, func(other *instance) bool { return other == i })
-	w.Partition(i.Node)
-	w.kill(i)
+func (w *site) lose(i *instance) {
+	w.running = except(w.running, i)
+	i.Set(func(f *facts) { f.IsOn = false })
+	i.Kill()
 	w.stopApp(i)
-	w.set(i, func(f *facts) { f.callable = false })
 	w.Sleep(lostLag)
-	if !w.source.isComplete() {
+	if !w.Source.ListsAll() {
 		w.Sleep(longest) // only the member list knows the instance, and time does not end it
 		w.forget(w.caller, i)
 	}
-	w.set(i, func(f *facts) { f.listed, f.ready = false, false })
+	w.list(i, world.Unlisted)
 	w.deploy()
 	w.sleepUpTo(longest)
 }
 
-func (w *world) deployBare(*instance) {
+func (w *site) deployBare(*instance) {
 	i := w.create()
 	w.startApp(i)
 	w.admit(i)
@@ -276,27 +267,28 @@ func (w *world) deployBare(*instance) {
 	w.remove(i)
 }
 
-func (w *world) breakRoute(i *instance) {
+func (w *site) breakRoute(i *instance) {
 	const reloadLag = 3 * time.Second
-	w.set(i, func(f *facts) { f.callable = false })
-	i.routeURL = wrongURL
-	i.Reconfigure()
+	i.Set(func(f *facts) { f.HasBrokenRoute = true })
+	w.reroute(i, wrongURL)
 	w.Sleep(2 * reloadLag)
 	w.sleepUpTo(longest / 4)
-	i.routeURL = goodURL
-	i.Reconfigure()
+	w.reroute(i, goodURL)
 	w.Sleep(reloadLag)
-	w.set(i, func(f *facts) { f.callable = true })
+	i.Set(func(f *facts) { f.HasBrokenRoute = false })
+}
+
+func (w *site) reroute(i *instance, url string) {
+	w.routes[i] = url
+	i.Node.Reconfigure()
 }
 
 // loseSource makes the source fail while an instance has trouble that does not change the list.
-func (w *world) loseSource(i *instance) {
+func (w *site) loseSource(i *instance) {
 	w.Sleep(ttl * 5 / 4) // the sidecars have the newest list
-	w.isAway = true
-	w.source.publish(w.instances, w.isAway)
+	w.Change(func() { w.IsAway = true })
 	troubles := []func(*instance){w.restartSidecar, w.crashSidecar, w.restartApp, w.cutOff}
 	troubles[w.random.IntN(len(troubles))](i)
-	w.isAway = false
-	w.source.publish(w.instances, w.isAway)
+	w.Change(func() { w.IsAway = false })
 	w.Sleep(ttl * 5 / 4) // they have repeated their queries
 }

@@ -2,23 +2,18 @@ package operations
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
-	"github.com/starlingmesh/starling/internal/testing/quick"
-	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 const (
-	userPort = 8000
 	// loadTime is the time that an application needs to start. It is longer than the timeout of a call.
 	loadTime = 10 * time.Second
 	// moment is the longest time for which an application has only its port or only its method.
@@ -33,22 +28,13 @@ type portTeam struct {
 }
 
 func TestThePortReplacesTheStopHooks(t *testing.T) {
-	quick.SkipHeavy(t)
-	for _, kind := range []string{kindCompleteStatic, kindDNS, kindGossip} {
-		for seed := *from; seed < *from+max(*seeds/10, 1); seed++ {
-			t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
-				t.Parallel()
-				s := newSource(t, kind)
-				s.leaveTime = gossipLeave
-				synctest.Test(t, func(t *testing.T) { newPortTeam(t, s, seed).run(seed) })
-			})
-		}
-	}
+	kinds := []string{world.Complete, world.DNS, world.Gossip}
+	withSources(t, kinds, func(t *testing.T, s *world.Source, seed uint64) { newPortTeam(t, s, seed).run() })
 }
 
-func newPortTeam(t *testing.T, s *source, seed uint64) *portTeam {
-	configOf := func(*nodetest.Node) string { return fmt.Sprintf("application: {port: %d}", userPort) }
-	w := &portTeam{team: &team{world: newEmptyWorld(t, s, seed, configOf), apps: map[*instance]*nodetest.App{}}}
+func newPortTeam(t *testing.T, s *world.Source, seed uint64) *portTeam {
+	configOf := func(*instance) string { return fmt.Sprintf("application: {port: %d}", world.UserPort) }
+	w := &portTeam{team: &team{site: newEmptySite(t, s, seed, configOf)}}
 	w.opensFirst = w.random.IntN(2) == 0
 	for range 4 {
 		i := w.addMachine()
@@ -60,8 +46,8 @@ func newPortTeam(t *testing.T, s *source, seed uint64) *portTeam {
 }
 
 // run makes calls while each operation happens once, and checks them.
-func (w *portTeam) run(seed uint64) {
-	w.recordDuring(seed,
+func (w *portTeam) run() {
+	w.recordDuring(
 		func(i *instance) { w.shutDown(i); w.launch(i) },
 		func(i *instance) { w.crash(i); w.launch(i) },
 		w.restartWithOpenPort, w.crashWhileStarting, w.crashUnderRun, w.deployWithSidecar, w.replace,
@@ -75,48 +61,33 @@ func (w *portTeam) run(seed uint64) {
 // addMachine starts a sidecar without an application. As on Compose, the list has the machine from its start.
 func (w *portTeam) addMachine() *instance {
 	i := w.create()
-	w.set(i, func(f *facts) { f.listed = true })
-	w.startSidecar(i)
+	w.list(i, world.Unready)
+	i.Start()
 	w.running = append(w.running, i)
 	return i
 }
 
-// note records a change of an application.
-func (w *portTeam) note(i *instance, edit func(f *facts)) {
-	w.set(i, func(f *facts) {
-		edit(f)
-		f.serves = f.listens && f.registered
-	})
-}
+// balance sends users to an instance while it has both its port and its method.
+func balance(i *instance) { i.Set(func(f *facts) { f.HasUsers = f.Listens && f.Serves() }) }
 
 func (w *portTeam) open(i *instance) {
-	i.app = i.ServeHTTP(userPort, http.NotFoundHandler())
-	w.note(i, func(f *facts) { f.listens = true })
+	i.OpenPort()
+	balance(i)
 }
 
 func (w *portTeam) closePort(i *instance) {
-	w.note(i, func(f *facts) { f.listens = false })
-	i.app.Kill()
+	i.ClosePort()
+	balance(i)
 }
 
 func (w *portTeam) register(i *instance) {
-	app := i.Connect(client.Options{Handlers: 1}) // so that the order of its runs is that of the requests
-	app.Serve(method, func(ctx context.Context, r *client.Request) (client.Payload, error) {
-		i.noteRun(r.Payload.String())
-		return nodetest.Echo(ctx, r)
-	})
-	w.note(i, func(f *facts) { f.registered = true })
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.apps[i] = app
+	w.team.register(i).Admit()
+	balance(i)
 }
 
 func (w *portTeam) disconnect(i *instance) {
-	w.note(i, func(f *facts) { f.registered = false })
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.apps[i].Kill()
-	delete(w.apps, i)
+	i.Serving[0].Kill()
+	balance(i)
 }
 
 // launch starts an application. The two orders take turns, so that each run has both.
@@ -145,7 +116,7 @@ func (w *portTeam) shutDown(i *instance) {
 
 // crash lets an application hang first, so that it takes some requests with it.
 func (w *portTeam) crash(i *instance) {
-	w.apps[i].Pause()
+	appOf(i).Pause()
 	w.Sleep(2 * callGap)
 	w.closePort(i)
 	w.disconnect(i)
@@ -170,40 +141,38 @@ func (w *portTeam) crashWhileStarting(i *instance) {
 
 func (w *portTeam) crashUnderRun(i *instance) {
 	w.crash(i)
-	w.set(i, func(f *facts) { f.hasCrashed = true })
-	w.stopSidecar(i, i.StopAfterCrash)
+	i.Set(func(f *facts) { f.HasCrashed = true })
+	w.stopSidecar(i, i.Node.StopAfterCrash)
 	w.sleepUpTo(restart.Start)
-	w.startSidecar(i)
-	w.set(i, func(f *facts) { f.hasCrashed = false })
+	i.Start()
+	i.Set(func(f *facts) { f.HasCrashed = false })
 	w.launch(i)
 }
 
 func (w *portTeam) deployWithSidecar(i *instance) {
 	w.shutDown(i)
-	w.stopSidecar(i, i.Stop)
+	w.stopSidecar(i, i.Node.Stop)
 	w.sleepUpTo(restart.Start)
-	w.startSidecar(i)
+	i.Start()
 	w.launch(i)
 }
 
 // replace deploys to a new machine, and then stops the old one, which DNS goes on listing for a while.
 func (w *portTeam) replace(old *instance) {
-	if w.source.kind == kindCompleteStatic {
+	if w.Source.Kind == world.Complete {
 		return // its machines are fixed
 	}
 	w.launch(w.addMachine())
-	w.running = slices.DeleteFunc(w.running, func(i *instance) bool { return i == old })
+	w.running = except(w.running, old)
 	w.shutDown(old)
-	w.stopSidecar(old, old.Stop)
+	w.stopSidecar(old, old.Node.Stop)
 	w.Sleep(loadTime) // so that a call that waits for it reaches its timeout
-	w.set(old, func(f *facts) { f.listed = false })
+	w.list(old, world.Unlisted)
 }
 
 func (w *portTeam) stopSidecar(i *instance, stop func()) {
 	w.Sleep(callGap) // a supervisor stops the sidecar only after it has seen the application exit
-	w.set(i, func(f *facts) { f.callable = false })
-	stop()
-	w.set(i, func(f *facts) { f.hasLeft = true })
+	i.StopBy(stop)
 }
 
 func (w *portTeam) check(calls []*call, areAbcasts bool) {
@@ -211,8 +180,8 @@ func (w *portTeam) check(calls []*call, areAbcasts bool) {
 		wrong := cmp.Or(w.executedIsTrue(c, nil), w.servingInstancesRunIt(c),
 			w.noOpenPortIsSkipped(c, areAbcasts), w.itSucceeds(c, areAbcasts))
 		if wrong != "" {
-			w.t.Fatalf("%s: call %s of %s from %v to %v, %s",
-				wrong, c.body, c.from.Name, c.began.Sub(w.began), c.ended.Sub(w.began), c)
+			w.report(wrong, c)
+			return
 		}
 	}
 	namesPort := func(c *call) bool { return slices.ContainsFunc(c.Verdicts, isExcusedByPort) }
@@ -222,20 +191,20 @@ func (w *portTeam) check(calls []*call, areAbcasts bool) {
 }
 
 func isExcusedByPort(v client.NodeVerdict) bool {
-	return v.Excused && strings.Contains(v.Reason, fmt.Sprintf("port is closed (%d)", userPort))
+	return v.Excused && strings.Contains(v.Reason, fmt.Sprintf("port is closed (%d)", world.UserPort))
 }
 
 // An instance whose port is open may serve users, even before it registers. So a multicall waits for it.
 func (w *portTeam) noOpenPortIsSkipped(c *call, isAbcast bool) string {
-	for _, i := range w.instances {
+	for _, i := range w.Machines {
 		v := c.resultOf(i)
 		switch {
-		case !i.always(c.began, c.ended, func(f facts) bool { return f.listens }):
+		case !i.Always(c.began, c.ended, func(f *facts) bool { return f.Listens }):
 		case v != nil && isExcusedByPort(*v):
 			return "the port excuses " + i.Name + " although it was open throughout"
-		case isAbcast, i.disconnectsDuring(c) && c.Outcome != client.OutcomeAll:
+		case isAbcast, c.losesApp(i) && c.Outcome != client.OutcomeAll:
 			// The request cannot wait, so itSucceeds judges its failure.
-		case len(i.runsOf(c.body)) == 0:
+		case len(i.RunsOf(c.body)) == 0:
 			return i.Name + " had an open port throughout, and did not run it"
 		}
 	}
@@ -249,14 +218,14 @@ func (w *portTeam) itSucceeds(c *call, isAbcast bool) string {
 	if c.Outcome != client.OutcomeSome {
 		return "it failed"
 	}
-	for _, i := range w.instances {
+	for _, i := range w.Machines {
 		v := c.resultOf(i)
-		hadOnlyPort := i.sometime(c.began, c.ended, func(f facts) bool { return f.listens && !f.registered })
+		hadOnlyPort := i.Sometime(c.began, c.ended, func(f *facts) bool { return f.Listens && !f.Serves() })
 		switch {
 		case v == nil, v.OK(), v.Excused:
-		case hadOnlyPort && (isAbcast || i.disconnectsDuring(c)):
+		case hadOnlyPort && (isAbcast || c.losesApp(i)):
 			// An open port is no excuse. The receiver holds neither an abcast nor a request whose application exits.
-		case i.sometime(c.began, c.ended, func(f facts) bool { return f.hasCrashed }):
+		case i.Sometime(c.began, c.ended, func(f *facts) bool { return f.HasCrashed }):
 			// A crash announces nothing, and no sidecar is left to look at the port.
 		default:
 			return "it failed on " + i.Name
@@ -265,8 +234,7 @@ func (w *portTeam) itSucceeds(c *call, isAbcast bool) string {
 	return ""
 }
 
-// disconnectsDuring reports whether the application that was registered at the start of a call exits before its end.
-func (i *instance) disconnectsDuring(c *call) bool {
-	isRegistered := func(f facts) bool { return f.registered }
-	return i.sometime(c.began, c.began, isRegistered) && !i.always(c.began, c.ended, isRegistered)
+// losesApp reports whether the application that was registered at the start of a call exits before its end.
+func (c *call) losesApp(i *instance) bool {
+	return i.Sometime(c.began, c.began, (*facts).Serves) && !i.Always(c.began, c.ended, (*facts).Serves)
 }

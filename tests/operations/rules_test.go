@@ -1,12 +1,14 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 const (
@@ -19,16 +21,16 @@ const (
 )
 
 // A rule returns what is wrong with the last of some calls, or an empty string.
-type rule func(w *world, c *call, earlier []*call) string
+type rule func(w *site, c *call, earlier []*call) string
 
 var rules = []rule{
-	(*world).executedIsTrue, (*world).nothingIsOverlooked, (*world).nothingFailsInVain,
-	(*world).healthyInstancesDoNotWait, (*world).onlyTheFirstCallWaits, (*world).missesAreRecovered,
-	(*world).onlyTheWorkloadIsCalled, (*world).noMemberIsHidden, (*world).timeIsNoEvidence,
+	(*site).executedIsTrue, (*site).nothingIsOverlooked, (*site).nothingFailsInVain,
+	(*site).healthyInstancesDoNotWait, (*site).onlyTheFirstCallWaits, (*site).missesAreRecovered,
+	(*site).onlyTheWorkloadIsCalled, (*site).noMemberIsHidden, (*site).timeIsNoEvidence,
 }
 
 // check reports the first call that breaks each rule.
-func (w *world) check(calls []*call) {
+func (w *site) check(calls []*call) {
 	if len(calls) == 0 {
 		w.t.Error("no call was made")
 	}
@@ -36,11 +38,16 @@ func (w *world) check(calls []*call) {
 	for _, r := range rules {
 		for n, c := range calls {
 			if wrong := r(w, c, calls[:n]); wrong != "" {
-				w.t.Errorf("%s: call %s from %v to %v, %s", wrong, c.body, c.began.Sub(w.began), c.ended.Sub(w.began), c)
+				w.report(wrong, c)
 				break
 			}
 		}
 	}
+}
+
+func (w *site) report(wrong string, c *call) {
+	w.t.Errorf("%s: call %s of %s from %v to %v, %s",
+		wrong, c.body, cmp.Or(c.from, w.caller).Name, c.began.Sub(w.Began), c.ended.Sub(w.Began), c)
 }
 
 func (c *call) String() string {
@@ -65,22 +72,22 @@ func (c *call) resultOf(i *instance) *client.NodeVerdict {
 func (c *call) selects(i *instance) bool { return strings.HasPrefix(i.Name, c.workload) }
 
 // selected returns the instances that a call is for.
-func (w *world) selected(c *call) []*instance {
-	return slices.DeleteFunc(slices.Clone(w.instances), func(i *instance) bool { return !c.selects(i) })
+func (w *site) selected(c *call) []*instance {
+	return slices.DeleteFunc(slices.Clone(w.Machines), func(i *instance) bool { return !c.selects(i) })
 }
 
-func (w *world) onlyTheWorkloadIsCalled(c *call, _ []*call) string {
-	for _, i := range w.instances {
-		if !c.selects(i) && (len(i.runsOf(c.body)) > 0 || c.resultOf(i) != nil) {
+func (w *site) onlyTheWorkloadIsCalled(c *call, _ []*call) string {
+	for _, i := range w.Machines {
+		if !c.selects(i) && (len(i.RunsOf(c.body)) > 0 || c.resultOf(i) != nil) {
 			return i.Name + " belongs to another workload"
 		}
 	}
 	return ""
 }
 
-func (w *world) executedIsTrue(c *call, _ []*call) string {
-	for _, i := range w.instances {
-		runs, v := len(i.runsOf(c.body)), c.resultOf(i)
+func (w *site) executedIsTrue(c *call, _ []*call) string {
+	for _, i := range w.Machines {
+		runs, v := len(i.RunsOf(c.body)), c.resultOf(i)
 		if runs > 1 || v != nil && v.Executed != client.Maybe && (runs == 1) != (v.Executed == client.Yes) {
 			return fmt.Sprintf("%s ran it %d times", i.Name, runs)
 		}
@@ -93,22 +100,22 @@ func (w *world) executedIsTrue(c *call, _ []*call) string {
 
 // An instance that did not run the call, whose application keeps running, and that a complete list names, has a
 // result. If it serves during the whole call, the call does not succeed.
-func (w *world) nothingIsOverlooked(c *call, _ []*call) string {
+func (w *site) nothingIsOverlooked(c *call, _ []*call) string {
 	for _, i := range w.selected(c) {
-		if !w.source.isComplete() || len(i.runsOf(c.body)) > 0 {
+		if !w.Source.ListsAll() || len(i.RunsOf(c.body)) > 0 {
 			continue
 		}
 		known := c.began.Add(-allowance)
-		if !w.onKubernetes() && !i.now().hasSidecar {
+		if !w.onKubernetes() && !i.HasHadSidecar() {
 			known = c.began.Add(-ttl * 5 / 4) // only the next query can reveal it
 		}
 		// A pod that has neither served nor had a sidecar is still being created.
-		isNamed := func(f facts) bool { return f.runs && f.listed && !f.terminating && (f.hasSidecar || f.hasServed) }
+		isNamed := func(f *facts) bool { return f.Serves() && isListed(f) && (f.HasHadSidecar() || f.HasHadUsers) }
 		switch {
-		case !i.always(known, c.ended, isNamed):
+		case !i.Always(known, c.ended, isNamed):
 		case c.resultOf(i) == nil:
 			return i.Name + " has no result"
-		case c.Outcome == client.OutcomeAll && i.always(known, c.ended, func(f facts) bool { return f.serves }):
+		case c.Outcome == client.OutcomeAll && i.Always(known, c.ended, hasUsers):
 			return "it succeeded without " + i.Name
 		}
 	}
@@ -118,53 +125,61 @@ func (w *world) nothingIsOverlooked(c *call, _ []*call) string {
 // With any source, an instance counts until there is evidence of its end, however long its sidecar is away. So a call
 // without options does not succeed without one whose application runs, and that has had a sidecar. Here the only
 // evidence about a running application is that it terminates, or that a complete list has dropped it.
-func (w *world) timeIsNoEvidence(c *call, _ []*call) string {
+func (w *site) timeIsNoEvidence(c *call, _ []*call) string {
 	if c.require != "members" || c.Outcome != client.OutcomeAll {
 		return ""
 	}
-	counts := func(f facts) bool {
-		return f.runs && f.hasSidecar && !f.terminating && (f.listed || !w.source.isComplete())
-	}
+	counts := func(f *facts) bool { return f.Serves() && w.isMember(f) }
 	for _, i := range w.selected(c) {
-		if len(i.runsOf(c.body)) == 0 && i.always(c.began.Add(-allowance), c.ended, counts) {
+		if len(i.RunsOf(c.body)) == 0 && i.Always(c.began.Add(-allowance), c.ended, counts) {
 			return "it succeeded without " + i.Name
 		}
 	}
 	return ""
 }
 
-// With any source and rule, a call that succeeds has a result for each member whose sidecar has not left.
-func (w *world) noMemberIsHidden(c *call, _ []*call) string {
-	isMember := func(f facts) bool { return f.hasSidecar && !f.hasLeft && (f.listed || !w.source.isComplete()) }
+// isMember reports whether an instance has had a sidecar, and no complete list has dropped it or shows that it terminates.
+func (w *site) isMember(f *facts) bool {
+	return f.HasHadSidecar() && (isListed(f) || !w.Source.ListsAll())
+}
+
+// With any source and rule, a call that succeeds has a result for each member whose sidecar has not left
+// after its application.
+func (w *site) noMemberIsHidden(c *call, _ []*call) string {
 	for _, i := range w.selected(c) {
 		v := c.resultOf(i)
 		switch {
-		case c.Outcome != client.OutcomeAll, len(i.runsOf(c.body)) > 0, i.isForgotten(c):
+		case c.Outcome != client.OutcomeAll, len(i.RunsOf(c.body)) > 0, !i.At(c.ended).ForgottenAt.IsZero():
 		case v != nil && (v.Excused || v.Extra): // nothingIsOverlooked judges whether it counts
-		case i.always(c.began.Add(-allowance), c.ended, func(f facts) bool { return isMember(f) && !f.terminating }):
+		case i.Always(c.began.Add(-allowance), c.ended, func(f *facts) bool { return w.isMember(f) && !f.SaysEnd }):
 			return "it hides " + i.Name
 		}
 	}
 	return ""
 }
 
-func (i *instance) isForgotten(c *call) bool {
-	return i.sometime(c.began, c.ended, func(f facts) bool { return f.isForgotten })
-}
+// isCallable reports whether the sidecar runs, is connected, and has a route that works.
+func isCallable(f *facts) bool { return f.Runs() && !f.IsStopping && f.Side == 0 && !f.HasBrokenRoute }
 
-func isCallable(f facts) bool { return f.callable }
+func works(f *facts) bool { return isCallable(f) && f.Serves() }
+
+func isListed(f *facts) bool { return f.Listing == world.Ready || f.Listing == world.Unready }
+
+func isReady(f *facts) bool { return f.Listing == world.Ready }
+
+func hasUsers(f *facts) bool { return f.HasUsers }
 
 // With the rule serving, a call that all serving instances ran succeeds, unless the source still presents a stopped
 // instance as serving.
-func (w *world) nothingFailsInVain(c *call, _ []*call) string {
+func (w *site) nothingFailsInVain(c *call, _ []*call) string {
 	if c.require != "serving" || c.Outcome == client.OutcomeAll {
 		return ""
 	}
 	since := c.began.Add(-allowance)
 	for _, i := range w.selected(c) {
-		hasSucceeded := len(i.runsOf(c.body)) > 0 && i.always(since, c.ended, isCallable)
-		mayCount := i.sometime(since, c.ended, func(f facts) bool { return f.serves || f.ready })
-		if !hasSucceeded && (mayCount || !i.isUnchanged(since, c.ended) && !w.onKubernetes()) {
+		hasSucceeded := len(i.RunsOf(c.body)) > 0 && i.Always(since, c.ended, isCallable)
+		mayCount := i.Sometime(since, c.ended, func(f *facts) bool { return f.HasUsers || isReady(f) })
+		if !hasSucceeded && (mayCount || !i.IsUnchanged(since, c.ended) && !w.onKubernetes()) {
 			return ""
 		}
 	}
@@ -173,33 +188,31 @@ func (w *world) nothingFailsInVain(c *call, _ []*call) string {
 
 // Instances that reply get the request without delay. A rolling call reaches them if the others are known to be
 // missing.
-func (w *world) healthyInstancesDoNotWait(c *call, _ []*call) string {
+func (w *site) healthyInstancesDoNotWait(c *call, _ []*call) string {
 	settled := c.began.Add(-settleTime)
-	isHealthy := func(i *instance) bool {
-		return i.always(settled, c.ended, func(f facts) bool { return f.callable && f.runs })
-	}
+	isHealthy := func(i *instance) bool { return i.Always(settled, c.ended, works) }
 	mayStop := func(i *instance) bool {
-		isMissing := i.isUnchanged(settled, c.ended) && !i.sometime(settled, c.ended, isCallable)
-		return !isHealthy(i) && (!isMissing || !w.source.isComplete() || i.hasBrokenRoute(c))
+		isMissing := i.IsUnchanged(settled, c.ended) && !i.Sometime(settled, c.ended, isCallable)
+		return !isHealthy(i) && (!isMissing || !w.Source.ListsAll() || c.findsNoHandler(i))
 	}
 	if c.isRolling && slices.ContainsFunc(w.selected(c), mayStop) {
 		return ""
 	}
 	for _, i := range w.selected(c) {
-		if runs := i.runsOf(c.body); isHealthy(i) && (len(runs) == 0 || runs[0].Sub(c.began) > 2*atOnce) {
+		if runs := i.RunsOf(c.body); isHealthy(i) && (len(runs) == 0 || runs[0].At.Sub(c.began) > 2*atOnce) {
 			return i.Name + " did not get the request in time"
 		}
 	}
 	return ""
 }
 
-func (i *instance) hasBrokenRoute(c *call) bool {
+func (c *call) findsNoHandler(i *instance) bool {
 	v := c.resultOf(i)
 	return v != nil && v.Verdict == client.NoHandler
 }
 
 // While nothing changes, a call does not wait for an instance that an earlier call has missed.
-func (w *world) onlyTheFirstCallWaits(c *call, earlier []*call) string {
+func (w *site) onlyTheFirstCallWaits(c *call, earlier []*call) string {
 	if c.ended.Sub(c.began) <= atOnce {
 		return ""
 	}
@@ -212,9 +225,9 @@ func (w *world) onlyTheFirstCallWaits(c *call, earlier []*call) string {
 	if first == nil {
 		return ""
 	}
-	for _, i := range w.instances {
+	for _, i := range w.Machines {
 		isNews := first.resultOf(i) == nil && c.resultOf(i) != nil
-		if isNews || !i.isUnchanged(first.began.Add(-w.lagAfterChange(i, c)), c.ended) {
+		if isNews || !i.IsUnchanged(first.began.Add(-w.lagAfterChange(i, c)), c.ended) {
 			return ""
 		}
 	}
@@ -222,8 +235,8 @@ func (w *world) onlyTheFirstCallWaits(c *call, earlier []*call) string {
 }
 
 // lagAfterChange returns the time that the member list needs to follow the last change of an instance before a call.
-func (w *world) lagAfterChange(i *instance, c *call) time.Duration {
-	if i.always(c.began, c.began, isCallable) {
+func (w *site) lagAfterChange(i *instance, c *call) time.Duration {
+	if i.Always(c.began, c.began, isCallable) {
 		return settleTime
 	}
 	return 20 * time.Second // until several failed nodes are down

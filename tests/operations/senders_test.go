@@ -3,19 +3,17 @@ package operations
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/testing/quick"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 // withPlainAbcasts runs a test with three instances. The next abcast is that of sender.
 func withPlainAbcasts(t *testing.T, test func(f *farm, sender, receiver *instance)) {
-	t.Parallel()
-	source := newSource(t, kindFile)
-	synctest.Test(t, func(t *testing.T) {
+	withSource(t, world.File, func(t *testing.T, source *world.Source) {
 		f := newFarm(t, source, *from, byPlain, 3, 1)
-		test(f, f.instances[1], f.instances[2])
+		test(f, f.Machines[1], f.Machines[2])
 	})
 }
 
@@ -23,10 +21,10 @@ func TestAPlainAbcastOutlastsARestartOfItsSender(t *testing.T) {
 	quick.SkipHeavy(t)
 	for name, begin := range map[string]func(f *farm, sender, receiver *instance){
 		"the sender is cut off": func(f *farm, sender, _ *instance) {
-			f.Partition(sender.Node)
+			f.Partition(sender)
 			f.Sleep(10 * time.Second) // it marks only the receivers whose silence it has noticed
 		},
-		"a receiver is cut off": func(f *farm, _, receiver *instance) { f.Partition(receiver.Node) },
+		"a receiver is cut off": func(f *farm, _, receiver *instance) { f.Partition(receiver) },
 		"a receiver hangs":      func(_ *farm, _, receiver *instance) { receiver.Pause() },
 	} {
 		for _, since := range []time.Duration{0, 30 * time.Second} {
@@ -35,8 +33,7 @@ func TestAPlainAbcastOutlastsARestartOfItsSender(t *testing.T) {
 					begin(f, sender, receiver)
 					f.Sleep(since)
 					f.invalidate()
-					sender.Terminate()
-					sender.Wait() // it fails if it cannot notify all members
+					sender.Stop()
 					sender.Start()
 					f.Sleep(20 * time.Second)
 					f.Heal()
@@ -54,7 +51,7 @@ func TestARollingRestartAfterAPlainAbcastFlushesNothing(t *testing.T) {
 	withPlainAbcasts(t, func(f *farm, _, _ *instance) {
 		f.invalidate()
 		f.Sleep(10 * time.Second)
-		for _, i := range f.instances {
+		for _, i := range f.Machines {
 			i.Stop()
 			i.Start()
 			f.Sleep(time.Second)

@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"sync"
+	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/testing/quick"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 func TestCachesStayRight(t *testing.T) {
 	quick.SkipHeavy(t)
-	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
+	kinds := []string{world.Kubernetes, world.DNS, world.File, world.Seeds}
 	for seed := *from; seed < *from+runs(len(kinds)); seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		hasKey := seed/uint64(len(kinds))%2 == 0
@@ -33,7 +33,7 @@ func TestCachesStayRightInEachIncident(t *testing.T) {
 	quick.SkipHeavy(t)
 	for _, hasKey := range []bool{false, true} {
 		t.Run(fmt.Sprint("repeat-", hasKey), func(t *testing.T) {
-			runShop(t, kindKubernetes, *from, hasKey, func(s *shop) {
+			runShop(t, world.Kubernetes, *from, hasKey, func(s *shop) {
 				for _, i := range incidents {
 					s.live(i)
 				}
@@ -43,15 +43,9 @@ func TestCachesStayRightInEachIncident(t *testing.T) {
 }
 
 func runShop(t *testing.T, kind string, seed uint64, hasKey bool, live func(*shop)) {
-	t.Parallel()
-	source := newSource(t, kind)
-	synctest.Test(t, func(t *testing.T) {
+	withSource(t, kind, func(t *testing.T, source *world.Source) {
 		s := newShop(t, source, seed, hasKey)
-		var purging sync.WaitGroup
-		defer purging.Wait()
-		stop := make(chan struct{})
-		defer close(stop)
-		purging.Go(func() { s.purgeUntil(stop, rand.New(rand.NewPCG(seed, 2))) })
+		defer s.keepDoing(0, 2*time.Second, func(n int, _ *rand.Rand) { s.changePage(fmt.Sprint("/", n), n%2) })()
 		s.Sleep(5 * time.Second)
 		live(s)
 	})
@@ -101,7 +95,7 @@ func (s *shop) live(i incident) {
 	}
 }
 
-func (s *shop) log(what ...any) { s.t.Log(append([]any{time.Since(s.began)}, what...)...) }
+func (s *shop) log(what ...any) { s.t.Log(append([]any{time.Since(s.Began)}, what...)...) }
 
 func (s *shop) anyCache() *cache      { return s.caches[s.random.IntN(len(s.caches))] }
 func (s *shop) anyGateway() *instance { return s.gateways[s.random.IntN(len(s.gateways))] }
@@ -113,7 +107,7 @@ func (s *shop) during(c *cache, meanwhile func()) {
 		name       string
 		begin, end func()
 	}{
-		{"is cut off", func() { s.Partition(c.Node) }, s.Heal},
+		{"is cut off", func() { s.Partition(c.instance) }, s.Heal},
 		{"loses its sidecar", c.Kill, c.Start},
 		{"stops its sidecar", c.Stop, c.Start},
 		{"is frozen", c.Pause, c.Resume},
@@ -133,7 +127,7 @@ func (s *shop) missBriefly() {
 }
 
 func (s *shop) cutOffGateway(least time.Duration) {
-	s.Partition(s.anyGateway().Node)
+	s.Partition(s.anyGateway())
 	s.Sleep(least)
 	s.sleepUpTo(longest)
 	s.Heal()
@@ -174,7 +168,7 @@ func (s *shop) loseOpenCall() {
 	s.change(func() { c.isStalled = true })
 	s.Go(func() { s.changePage(fmt.Sprint("/open-", time.Now().UnixNano()), 0) })
 	s.Sleep(writeTime + time.Millisecond)
-	s.lose(s.gateways[0])
+	s.gateways[0].Kill()
 	s.change(func() { c.isStalled = false })
 	s.gateways[0].Start()
 }
@@ -182,17 +176,17 @@ func (s *shop) loseOpenCall() {
 // crashWhileCutOff leaves the misses of a gateway only on its disk.
 func (s *shop) crashWhileCutOff() {
 	g := s.gateways[0]
-	s.Partition(g.Node)
+	s.Partition(g)
 	s.changePage(fmt.Sprint("/saved-", time.Now().UnixNano()), 0)
 	s.Sleep(writeTime + time.Millisecond)
-	s.lose(g)
+	g.Kill()
 	s.Heal()
 	g.Start()
 }
 
 // startGatewaysFirst restarts all sidecars. The purges of the first seconds find no route within their timeout.
 func (s *shop) startGatewaysFirst() {
-	s.stopAll()
+	s.stopAll(s.Machines)
 	for _, g := range s.gateways {
 		g.Start()
 	}
@@ -202,32 +196,13 @@ func (s *shop) startGatewaysFirst() {
 	}
 }
 
-func (s *shop) stopAll() {
-	for _, n := range s.Nodes() {
-		n.Terminate()
-	}
-	for _, n := range s.Nodes() {
-		n.Wait()
-	}
-}
-
-// lose ends a gateway without a warning.
-func (s *shop) lose(g *instance) {
-	s.change(func() { s.losses = append(s.losses, loss{g, time.Now()}) })
-	g.Kill()
-}
-
 // troubleCaller lets something happen to a gateway that has open calls and kept requests, and returns the end of that.
 func (s *shop) troubleCaller(g *instance) (end func()) {
-	cutOff := func() {
-		for _, other := range s.Except(g.Node) {
-			s.Cut(g.Node, other)
-		}
-	}
+	cutOff := func() { s.Partition(g) }
 	vanish := func() {
 		cutOff()
-		s.lose(g)
-		if err := os.RemoveAll(g.Dir() + "/state"); err != nil {
+		g.Kill()
+		if err := os.RemoveAll(g.Node.Dir() + "/state"); err != nil {
 			s.t.Fatal(err)
 		}
 	}
@@ -236,14 +211,14 @@ func (s *shop) troubleCaller(g *instance) (end func()) {
 		begin, end func()
 	}{
 		{"stops", g.Stop, g.Start},
-		{"crashes", func() { s.lose(g) }, g.Start},
+		{"crashes", g.Kill, g.Start},
 		{"is frozen", g.Pause, g.Resume},
 		{"is cut off", cutOff, func() {}},
 		{"vanishes with its disk", vanish, g.Start},
 		{"crashes while it is cut off", func() {
 			cutOff()
 			s.sleepUpTo(10 * time.Second)
-			s.lose(g)
+			g.Kill()
 		}, g.Start},
 	}
 	t := troubles[s.random.IntN(len(troubles))]
@@ -271,11 +246,11 @@ func (s *shop) loseCallerBehindPartition() {
 	c := s.anyCache()
 	s.change(func() { c.isStalled = true })
 	s.Sleep(8 * time.Second)
-	s.Partition(c.Node, s.gateways[1].Node)
+	s.Partition(c.instance, s.gateways[1])
 	s.change(func() { c.isStalled = false })
 	s.Sleep(settleTime)
-	s.lose(s.gateways[0])
-	if err := os.RemoveAll(s.gateways[0].Dir() + "/state"); err != nil {
+	s.gateways[0].Kill()
+	if err := os.RemoveAll(s.gateways[0].Node.Dir() + "/state"); err != nil {
 		s.t.Fatal(err)
 	}
 	s.Sleep(time.Second)
@@ -285,11 +260,11 @@ func (s *shop) loseCallerBehindPartition() {
 
 // restartAll stops all sidecars together, and starts them in any order. One machine can stay dead for a while.
 func (s *shop) restartAll(dead *cache) {
-	s.stopAll()
-	nodes := s.Nodes()
+	s.stopAll(s.Machines)
+	nodes := slices.Clone(s.Machines)
 	if dead != nil {
-		s.Partition(dead.Node)
-		nodes = s.Except(dead.Node)
+		s.Partition(dead.instance)
+		nodes = except(nodes, dead.instance)
 	}
 	s.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, n := range nodes {
@@ -312,7 +287,7 @@ func (s *shop) rollBackDuringOutage() {
 	g := s.anyGateway()
 	end := s.troubleCaller(g)
 	s.change(func() { s.hasKey = !s.hasKey })
-	for _, n := range s.Except(away.Node, g.Node) {
+	for _, n := range except(s.Machines, away.instance, g) {
 		n.Stop()
 		n.Start()
 		s.sleepUpTo(4 * time.Second)
@@ -332,7 +307,7 @@ func (s *shop) scaleUp() {
 	}
 	for range pods {
 		c := s.addCache()
-		s.set(c.instance, func(f *facts) { f.listed = true })
+		s.list(c.instance, world.Unready)
 		c.Start()
 		s.load(c)
 	}
@@ -340,7 +315,7 @@ func (s *shop) scaleUp() {
 	ready := time.Now()
 	for _, c := range s.caches[first:] {
 		s.open(c)
-		s.set(c.instance, func(f *facts) { f.ready = true })
+		s.list(c.instance, world.Ready)
 	}
 	s.Sleep(readyFor)
 	for _, c := range s.caches[first:] {

@@ -3,24 +3,22 @@ package operations
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
 	"github.com/starlingmesh/starling/internal/testing/quick"
+	"github.com/starlingmesh/starling/tests/world"
 )
 
 func TestCachesOfWorkersStayRight(t *testing.T) {
 	quick.SkipHeavy(t)
 	ways := []string{byMulticall, byConfirmed, byPlain}
-	kinds := []string{kindKubernetes, kindDNS, kindFile, kindStatic}
+	kinds := []string{world.Kubernetes, world.DNS, world.File, world.Seeds}
 	for seed := *from; seed < *from+runs(len(ways)); seed++ {
 		way := ways[seed%uint64(len(ways))]
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(way, "-", kind, "-", seed), func(t *testing.T) {
-			t.Parallel()
-			source := newSource(t, kind)
-			synctest.Test(t, func(t *testing.T) { newFarm(t, source, seed, way, 3, 3).liveThroughOutages() })
+			withSource(t, kind, func(t *testing.T, s *world.Source) { newFarm(t, s, seed, way, 3, 3).liveThroughOutages() })
 		})
 	}
 }
@@ -33,15 +31,15 @@ func (f *farm) liveThroughOutages() {
 		lasts      time.Duration
 	}{
 		{"restart", (*instance).Stop, (*instance).Start, time.Duration(f.random.Int64N(int64(restart.Start)))},
-		{"partition", func(i *instance) { f.Partition(i.Node) }, func(*instance) { f.Heal() }, 10 * time.Second},
+		{"partition", func(i *instance) { f.Partition(i) }, func(*instance) { f.Heal() }, 10 * time.Second},
 		{"crash", (*instance).Kill, (*instance).Start, time.Duration(f.random.Int64N(int64(restart.Start)))},
 		{"long stop", (*instance).Stop, (*instance).Start, 20 * time.Second},
-		{"long partition", func(i *instance) { f.Partition(i.Node) }, func(*instance) { f.Heal() }, 100 * time.Second},
+		{"long partition", func(i *instance) { f.Partition(i) }, func(*instance) { f.Heal() }, 100 * time.Second},
 	} {
-		hit := f.instances[f.random.IntN(len(f.instances))]
+		hit := f.Machines[f.random.IntN(len(f.Machines))]
 		f.busy(330*time.Millisecond, func() {
 			f.Sleep(2100 * time.Millisecond)
-			f.t.Log(time.Since(f.began), o.name, "of", hit.Name)
+			f.t.Log(time.Since(f.Began), o.name, "of", hit.Name)
 			o.begin(hit)
 			f.Sleep(o.lasts)
 			o.end(hit)

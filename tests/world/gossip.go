@@ -1,4 +1,4 @@
-package explore
+package world
 
 import (
 	"context"
@@ -23,9 +23,9 @@ const (
 // A session is the gossip of one sidecar. It exchanges its members with the sessions that it reaches and has an address
 // of. It keeps a member that has failed, and withdraws one that has left.
 type session struct {
-	*source
+	*Source
 
-	self    facts
+	self    Facts
 	members map[netip.Addr]member
 	hasMet  bool // another session
 }
@@ -39,11 +39,11 @@ type member struct {
 	hidesFailed bool
 }
 
-func (s *source) gossip(sidecar discovery.Sidecar) discovery.Source {
+func (s *Source) gossip(sidecar discovery.Sidecar) discovery.Source {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := &session{source: s, self: s.starting}
-	g.members = map[netip.Addr]member{g.self.ip: {sidecar: g.self.sidecar, nodeID: sidecar.ID}}
+	g := &session{Source: s, self: s.starting}
+	g.members = map[netip.Addr]member{g.self.IP: {sidecar: g.self.Sidecar, nodeID: sidecar.ID}}
 	s.sessions = append(s.sessions, g)
 	return discovery.Source{
 		Strategy: g, SelfOptional: true, ListenFor: 2 * time.Second, Leave: g.leave, FellowSeeds: g.fellowSeeds,
@@ -51,29 +51,29 @@ func (s *source) gossip(sidecar discovery.Sidecar) discovery.Source {
 }
 
 func (g *session) fellowSeeds() (seeds []string) {
-	for _, ip := range g.self.contacts {
-		if ip != g.self.ip {
-			seeds = append(seeds, (&facts{ip: ip}).address())
+	for _, ip := range g.self.Contacts {
+		if ip != g.self.IP {
+			seeds = append(seeds, address(ip))
 		}
 	}
 	return seeds
 }
 
 // current returns the facts of the session's machine, or nil if the session has ended. The caller holds the lock.
-func (g *session) current() *facts {
-	f := &g.world.latest.Load().machines[g.self.id]
-	if f.sidecar != g.self.sidecar || g.members[g.self.ip].hasLeft {
+func (g *session) current() *Facts {
+	f := &g.latest.Load().Machines[g.self.ID]
+	if f.Sidecar != g.self.Sidecar || g.members[g.self.IP].hasLeft {
 		return nil
 	}
 	return f
 }
 
 // exchange is one round. The caller holds the lock.
-func (g *session) exchange(own *facts) {
+func (g *session) exchange(own *Facts) {
 	for _, other := range g.sessions {
-		m, isKnown := g.members[other.self.ip]
-		hasAddress := (isKnown && !m.hasLeft) || slices.Contains(g.self.contacts, other.self.ip)
-		if theirs := other.current(); other == g || theirs == nil || !hasAddress || !own.reaches(theirs) {
+		m, isKnown := g.members[other.self.IP]
+		hasAddress := (isKnown && !m.hasLeft) || slices.Contains(g.self.Contacts, other.self.IP)
+		if theirs := other.current(); other == g || theirs == nil || !hasAddress || !own.Reaches(theirs) {
 			continue
 		}
 		g.hasMet = true
@@ -85,12 +85,12 @@ func (g *session) exchange(own *facts) {
 
 func (g *session) tell(other *session) {
 	for ip, m := range g.members {
-		if ip == g.self.ip {
+		if ip == g.self.IP {
 			m.seen = time.Now()
 		}
 		old := other.members[ip]
 		isNewer := m.sidecar == old.sidecar && !old.hasLeft && (m.hasLeft || m.seen.After(old.seen))
-		if ip != other.self.ip && (m.sidecar > old.sidecar || isNewer) {
+		if ip != other.self.IP && (m.sidecar > old.sidecar || isNewer) {
 			m.hidesFailed = old.hidesFailed || (old.sidecar != 0 && old.sidecar != m.sidecar && !old.hasLeft)
 			other.members[ip] = m
 		}
@@ -101,9 +101,9 @@ func (g *session) leave(ctx context.Context) {
 	g.mu.Lock()
 	own := g.current()
 	if own != nil {
-		m := g.members[g.self.ip]
+		m := g.members[g.self.IP]
 		m.hasLeft = true
-		g.members[g.self.ip] = m
+		g.members[g.self.IP] = m
 		g.exchange(own)
 	}
 	takesTime := own != nil && g.hasMet
@@ -121,16 +121,16 @@ func (g *session) round() (candidates []discovery.Candidate, hasMet bool, change
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	own := g.current()
-	if own == nil || !own.runs() {
+	if own == nil || !own.Runs() {
 		return nil, g.hasMet, g.changed
 	}
 	g.exchange(own)
 	for _, ip := range slices.SortedFunc(maps.Keys(g.members), netip.Addr.Compare) {
 		m := g.members[ip]
-		address := (&facts{ip: ip}).address()
-		c := discovery.Candidate{Key: address, Addrs: []string{address}, Ready: discovery.Yes}
+		key := address(ip)
+		c := discovery.Candidate{Key: key, Addrs: []string{key}, Ready: discovery.Yes}
 		c.Labels = map[string]string{"node_id": m.nodeID}
-		if ip != g.self.ip && (m.hasLeft || time.Since(m.seen) > gossipFail) {
+		if ip != g.self.IP && (m.hasLeft || time.Since(m.seen) > gossipFail) {
 			c.Ready = discovery.No
 		}
 		if !m.hasLeft || m.hidesFailed {
@@ -142,10 +142,10 @@ func (g *session) round() (candidates []discovery.Candidate, hasMet bool, change
 
 // joinTime returns how long the first attempt to join takes if no seed responds, and whether there is another seed.
 func (g *session) joinTime() (took time.Duration, hasSeeds bool) {
-	machines := g.world.latest.Load().machines
-	for _, ip := range g.self.contacts {
-		refuses := func(f facts) bool { return f.ip == ip && f.isOn && f.side == g.self.side && !f.isStalled }
-		hasSeeds = hasSeeds || ip != g.self.ip
+	machines := g.latest.Load().Machines
+	for _, ip := range g.self.Contacts {
+		refuses := func(f Facts) bool { return f.IP == ip && f.IsOn && f.Side == g.self.Side && !f.IsStalled }
+		hasSeeds = hasSeeds || ip != g.self.IP
 		if !slices.ContainsFunc(machines, refuses) {
 			took += gossipDial
 		}
@@ -154,10 +154,10 @@ func (g *session) joinTime() (took time.Duration, hasSeeds bool) {
 }
 
 func (g *session) Run(ctx context.Context, sink discovery.Sink) error {
-	defer g.leave(g.world.t.Context())
+	defer g.leave(g.ctx)
 	began := time.Now()
 	joinTime, hasSeeds := g.joinTime()
-	isSeed := slices.Contains(g.self.contacts, g.self.ip)
+	isSeed := slices.Contains(g.self.Contacts, g.self.IP)
 	var known []discovery.Candidate
 	isFailing := false
 	for lastChange := began; ; {
