@@ -19,18 +19,17 @@ var (
 	from  = flag.Uint64("from", 1, "the first seed")
 )
 
-// runs returns the number of random runs of a test in which some kinds take turns. The quick form has each kind once.
-func runs(kinds int) uint64 {
+// skipRandom leaves random events to the full run. The short one has each event once, in the test that follows.
+func skipRandom(t *testing.T) {
 	if testing.Short() {
-		return uint64(kinds)
+		t.Skip("random events need -short=false or -seeds")
 	}
-	return *seeds
 }
 
 func TestOutcomesAreTrueInOrdinaryOperation(t *testing.T) {
-	quick.SkipHeavy(t)
+	skipRandom(t)
 	kinds := []string{world.Kubernetes, world.DNS, world.File, world.Seeds, world.Gossip}
-	for seed := *from; seed < *from+runs(len(kinds)); seed++ {
+	for seed := *from; seed < *from+*seeds; seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(kind, "-", seed), func(t *testing.T) {
 			run(t, kind, seed, func(w *site) {

@@ -20,7 +20,8 @@ func withTeams(t *testing.T, work time.Duration, test func(w *team)) {
 	})
 }
 
-// The timeout leaves room for the restart and one handler, but not for two handlers in a row.
+// The timeout leaves room for the restart and one handler, but not for two handlers in a row. With the jitter of
+// the join, the restart takes up to two seconds.
 func TestSlowHandlersDoNotFailAnInstanceThatReturns(t *testing.T) {
 	withTeams(t, 2600*time.Millisecond, func(w *team) {
 		caller, i := w.running[0], w.running[1]

@@ -138,7 +138,7 @@ func (w *site) timeIsNoEvidence(c *call, _ []*call) string {
 	return ""
 }
 
-// isMember reports whether an instance has had a sidecar, and no complete list has dropped it or shows that it terminates.
+// isMember reports whether an instance has had a sidecar, and a complete list still has it, not as terminating.
 func (w *site) isMember(f *facts) bool {
 	return f.HasHadSidecar() && (isListed(f) || !w.Source.ListsAll())
 }

@@ -13,9 +13,9 @@ import (
 )
 
 func TestCachesStayRight(t *testing.T) {
-	quick.SkipHeavy(t)
+	skipRandom(t)
 	kinds := []string{world.Kubernetes, world.DNS, world.File, world.Seeds}
-	for seed := *from; seed < *from+runs(len(kinds)); seed++ {
+	for seed := *from; seed < *from+*seeds; seed++ {
 		kind := kinds[seed%uint64(len(kinds))]
 		hasKey := seed/uint64(len(kinds))%2 == 0
 		t.Run(fmt.Sprint(kind, "-repeat-", hasKey, "-", seed), func(t *testing.T) {

@@ -14,7 +14,7 @@ func TestCachesOfWorkersStayRight(t *testing.T) {
 	quick.SkipHeavy(t)
 	ways := []string{byMulticall, byConfirmed, byPlain}
 	kinds := []string{world.Kubernetes, world.DNS, world.File, world.Seeds}
-	for seed := *from; seed < *from+runs(len(ways)); seed++ {
+	for seed := *from; seed < *from+max(quick.Seeds(*seeds), uint64(len(ways))); seed++ {
 		way := ways[seed%uint64(len(ways))]
 		kind := kinds[seed%uint64(len(kinds))]
 		t.Run(fmt.Sprint(way, "-", kind, "-", seed), func(t *testing.T) {
