@@ -76,7 +76,7 @@ func (w *World) Add(name string, ip netip.Addr) *Machine {
 	if !ip.IsValid() {
 		ip = IP(id)
 	}
-	m := &Machine{Facts: Facts{ID: id, Name: name, IP: ip}, Node: w.AddAt(name, ip), world: w, runs: map[string][]Run{}}
+	m := &Machine{ID: id, Name: name, IP: ip, Node: w.AddAt(name, ip), world: w, runs: map[string][]Run{}}
 	w.Machines = append(w.Machines, m)
 	return m
 }
