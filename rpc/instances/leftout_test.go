@@ -23,6 +23,7 @@ func TestLeftOutMembersAreCountedOnceForEachSelector(t *testing.T) {
 	m := roster.Members
 	m[0].Status = protocol.StatusAlive
 	m[1].Status = protocol.StatusLeft
+	m[1].Entry.Condition.Leaves = true
 	m[2].Doubtful = true
 	m[3].Superseded = true
 	m[4].Entry.Addrs = m[0].Entry.Addrs
