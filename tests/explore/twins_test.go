@@ -31,7 +31,7 @@ var allTwins = []twins{
 	},
 	{
 		"no reachable node has met a silent seed", unheard, "seeds agent 3 1 0s seldom",
-		"side-kill 0 1s, reinstall rest 15s", "power-off 0 1s, reinstall rest 15s",
+		"side-kill 0 1s, reinstall rest 15s", "side-kill 0 0s, app-kill 0 1s, reinstall rest 15s",
 	},
 	{
 		"an application starts after an announced end", returned, "seeds agent 3 1 0s seldom",
@@ -68,8 +68,8 @@ var allTwins = []twins{
 	},
 }
 
-// After the last event, the caller's side sees the same in a sequence and in its twin. A failure would be needless in
-// the orderly twins. In the others, it would mean that nothing can retire a machine.
+// After the last event, the caller's side sees the same in a sequence and in its twin, whose calls must succeed. A
+// failure would be needless in the orderly twins. In the others, it would mean that nothing can retire a machine.
 func TestOnlyTwinsAreExempt(t *testing.T) {
 	quick.SkipHeavy(t)
 	for _, pair := range allTwins {
@@ -79,9 +79,13 @@ func TestOnlyTwinsAreExempt(t *testing.T) {
 			if found[pair.kind].calls == 0 || found.worst(faults) != "" {
 				t.Errorf("want the finding %s and no fault in the sequence, got %v", pair.kind, found)
 			}
-			found, _ = run(t, mustParse(t, pair.setup+":"+pair.twin), false)
+			found, twin := run(t, mustParse(t, pair.setup+":"+pair.twin), false)
 			if found.worst(faults) != "" {
 				t.Errorf("want no fault in the twin, got %v", found)
+			}
+			hasFailed := func(c *call) bool { return !c.hasSucceeded() }
+			if len(twin.last) == 0 || slices.ContainsFunc(twin.last, hasFailed) {
+				t.Errorf("want the last calls of the twin to succeed, got %v", twin.last)
 			}
 		})
 	}

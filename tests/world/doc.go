@@ -8,5 +8,9 @@
 // The strategies for static lists, files and DNS are the real ones. Kubernetes and gossip are models, which read the
 // record. The package has no rule about calls, and reads no state of the product.
 //
+// Machines can have clocks of their own; see [WithClocks]. That needs an overlay for Go's package time:
+//
+//	go test -overlay "$(tests/world/clocks/overlay)" ./tests/explore
+//
 // This package is not public API, and can change in any release.
 package world

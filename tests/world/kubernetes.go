@@ -18,6 +18,7 @@ const WatchTime = 100 * time.Millisecond
 type watch struct {
 	*Source
 
+	machine int           // its ID
 	refresh chan struct{} // asks for all pods again
 }
 
@@ -29,10 +30,11 @@ func (k watch) Run(ctx context.Context, sink discovery.Sink) error {
 		k.mu.Unlock()
 		now := k.latest.Load()
 		pods := now.pods()
+		isAway := now.lacksSource(k.machine)
 		switch {
-		case now.IsAway && !wasAway:
+		case isAway && !wasAway:
 			sink.Fail(errors.New("the API server is away"))
-		case now.IsAway:
+		case isAway:
 		case isFirst || isAsked || wasAway || !slices.EqualFunc(pods, known, discovery.Candidate.Equal):
 			if !isFirst {
 				isKnown := func(c discovery.Candidate) bool { return slices.ContainsFunc(known, c.Equal) }
@@ -43,7 +45,7 @@ func (k watch) Run(ctx context.Context, sink discovery.Sink) error {
 			known = pods
 			isFirst = false
 		}
-		wasAway = now.IsAway
+		wasAway = isAway
 		select {
 		case <-ctx.Done():
 			return nil

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/memnet"
@@ -24,6 +25,9 @@ type Machine struct {
 
 	world *World
 	port  *memnet.Host // the listener at UserPort
+
+	clock    atomic.Int64 // the nanoseconds by which it is ahead
+	hasClock atomic.Bool
 
 	mu    sync.Mutex       // guards the rest
 	runs  map[string][]Run // by the body of the request
@@ -56,7 +60,7 @@ func (m *Machine) Start() {
 		f.SaysEnd = false
 	})
 	m.world.Source.starting = m.Facts
-	m.Node.Start()
+	m.OnClock(m.Node.Start)
 }
 
 // Terminate sends SIGTERM to the sidecar, unless it stops already or there is none.
@@ -64,7 +68,7 @@ func (m *Machine) Terminate() {
 	if m.Sidecar != 0 && !m.IsStopping {
 		m.Resume()
 		m.NoteStop()
-		m.Node.Terminate()
+		m.OnClock(m.Node.Terminate)
 	}
 }
 
@@ -104,7 +108,7 @@ func (m *Machine) NoteExit() { m.noteEnd(true) }
 // Kill ends the sidecar without a warning, if there is one.
 func (m *Machine) Kill() {
 	m.noteEnd(false) // first, so that the model of gossip sends nothing more
-	m.Node.Kill()
+	m.OnClock(m.Node.Kill)
 }
 
 func (m *Machine) noteEnd(hasLeft bool) {
@@ -127,7 +131,7 @@ func (m *Machine) Pause() {
 // Resume ends a pause, if there is one.
 func (m *Machine) Resume() {
 	if m.IsStalled {
-		m.Node.Resume()
+		m.OnClock(m.Node.Resume)
 		m.Set(func(f *Facts) {
 			f.IsStalled = false
 			f.RunsSince = time.Now()
@@ -157,19 +161,19 @@ func (m *Machine) Undrain() {
 }
 
 func (m *Machine) sendDrain(request *starlingv1.DrainRequest) {
-	admin, done := m.admin()
-	defer done()
-	if _, err := admin.Drain(m.world.Context(), request); err != nil {
+	var err error
+	m.asAdmin(func(admin adminClient) { _, err = admin.Drain(m.world.Context(), request) })
+	if err != nil {
 		m.world.t.Errorf("starling drain on %s: %v", m.Name, err)
 	}
 }
 
 // Forget runs `starling forget --force` on the machine. Its node may refuse.
 func (m *Machine) Forget(name string) error {
-	admin, done := m.admin()
-	defer done()
+	var err error
 	request := &starlingv1.ForgetMemberRequest{Nodes: []string{name}, Force: true}
-	if _, err := admin.ForgetMember(m.world.Context(), request); err != nil {
+	m.asAdmin(func(admin adminClient) { _, err = admin.ForgetMember(m.world.Context(), request) })
+	if err != nil {
 		return err
 	}
 	for _, other := range m.world.Machines {
@@ -180,8 +184,11 @@ func (m *Machine) Forget(name string) error {
 	return nil
 }
 
-// admin returns a client of the admin socket, and the function that closes it.
-func (m *Machine) admin() (admin starlingv1connect.AdminServiceClient, done func()) {
+type adminClient = starlingv1connect.AdminServiceClient
+
+// asAdmin runs a command that uses the admin socket.
+func (m *Machine) asAdmin(command func(adminClient)) {
 	web := client.HTTPClient(filepath.Join(m.Node.Dir(), "admin.sock"))
-	return starlingv1connect.NewAdminServiceClient(apiclient.New(web)), web.CloseIdleConnections
+	defer web.CloseIdleConnections()
+	m.OnClock(func() { command(starlingv1connect.NewAdminServiceClient(apiclient.New(web))) })
 }

@@ -22,7 +22,8 @@ type Answer struct {
 func ServeNames(t *testing.T, lookUp func(name string) Answer) string {
 	conn, err := new(net.ListenConfig).ListenPacket(t.Context(), "udp", "127.0.0.1:0")
 	if err != nil {
-		t.Fatal(err)
+		t.Error(err) // this may not be the goroutine of the test
+		return ""
 	}
 	respond := func(w miekg.ResponseWriter, query *miekg.Msg) {
 		_ = w.WriteMsg(lookUp(query.Question[0].Name).replyTo(query)) // it fails only at the end of the test

@@ -55,7 +55,8 @@ type Run struct {
 
 // NewProcess starts a process that does not serve yet. Each of its handlers takes the time work.
 func (m *Machine) NewProcess(work time.Duration) *Process {
-	p := &Process{Machine: m, StartedAt: time.Now(), work: work}
+	p := &Process{Machine: m, work: work}
+	m.OnClock(func() { p.StartedAt = time.Now() })
 	m.Processes = append(m.Processes, p)
 	return p
 }
@@ -84,7 +85,7 @@ func (p *Process) Kill() bool {
 		p.Server.Kill()
 	}
 	if p.App != nil {
-		p.App.Kill()
+		p.Machine.OnClock(p.App.Kill)
 	}
 	p.Dismiss()
 	return true

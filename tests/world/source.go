@@ -39,7 +39,8 @@ type Source struct {
 	Kind string
 
 	ttl        time.Duration
-	nameServer string
+	askServer  chan int        // takes the ID of a machine
+	nameServer chan string     // then has the address of a name server for it
 	path, text string          // of the file
 	ctx        context.Context // of the test
 	starting   Facts           // of the machine whose sidecar is being started
@@ -54,9 +55,26 @@ type Source struct {
 func NewSource(t *testing.T, kind string, ttl time.Duration) *Source {
 	s := &Source{Kind: kind, ttl: ttl}
 	if s.UsesDNS() {
-		s.nameServer = ServeNames(t, s.lookUp)
+		s.askServer = make(chan int)
+		s.nameServer = make(chan string)
+		go s.startNameServers(t)
+		t.Cleanup(func() { close(s.askServer) })
 	}
 	return s
+}
+
+// startNameServers gives each machine a name server of its own, because a query does not show who has sent it.
+func (s *Source) startNameServers(t *testing.T) {
+	servers := map[int]string{}
+	for id := range s.askServer {
+		if servers[id] == "" {
+			servers[id] = ServeNames(t, func(string) Answer {
+				now := s.latest.Load()
+				return Answer{IPs: now.Shown, TTL: s.ttl, IsFailure: now.lacksSource(id)}
+			})
+		}
+		s.nameServer <- servers[id]
+	}
 }
 
 // UsesDNS reports whether the sidecars query a name server.
@@ -74,18 +92,7 @@ func (s *Source) attach(t *testing.T) []config.Source {
 	s.changed = make(chan struct{})
 	switch s.Kind {
 	case DNS, Samples:
-		c := dns.Default()
-		c.Names = []string{"shop."}
-		c.Type = "a"
-		c.Nameservers = []string{s.nameServer}
-		c.ResolvConf = ""
-		// The socket is real, so this is the only limit that runs on the real clock. The server is in this process, and
-		// needs microseconds. So the longest timeout is not reached even with a hundredth of a core.
-		c.Timeout = 30 * time.Second
-		if s.Kind == Samples {
-			c.Sampling = "always"
-		}
-		return []config.Source{{Kind: DNS, Options: &c}}
+		return []config.Source{{Kind: DNS, Options: ofMachine{s}}}
 	case File:
 		s.path = filepath.Join(t.TempDir(), "instances")
 		c := file.Default()
@@ -93,7 +100,7 @@ func (s *Source) attach(t *testing.T) []config.Source {
 		c.Format = "list"
 		return []config.Source{{Kind: File, Options: &c}}
 	case Gossip, Kubernetes:
-		return []config.Source{{Kind: s.Kind, Options: model{s}}}
+		return []config.Source{{Kind: s.Kind, Options: ofMachine{s}}}
 	default:
 		return nil
 	}
@@ -112,11 +119,6 @@ func (s *Source) config(contacts []netip.Addr) string {
 	}
 	complete := map[string]string{Complete: "complete: true, ", Seeds: "complete: false, "}[s.Kind]
 	return fmt.Sprintf("discovery: {sources: [{kind: static, %scontacts: [%s]}]}", complete, strings.Join(quoted, ", "))
-}
-
-func (s *Source) lookUp(string) Answer {
-	list := s.latest.Load().List
-	return Answer{IPs: list.Shown, TTL: s.ttl, IsFailure: list.IsAway}
 }
 
 // follow passes a change of the world on to the models and the file.
@@ -143,15 +145,35 @@ func (s *Source) follow() error {
 	return errors.Join(os.WriteFile(s.path+".new", []byte(s.text), 0o600), os.Rename(s.path+".new", s.path))
 }
 
-// A model stands for the options of the strategy kubernetes or gossip.
-type model struct{ of *Source }
+// ofMachine stands for the options of a strategy that must know the machine of its sidecar.
+type ofMachine struct{ source *Source }
 
-func (model) Validate() error { return nil }
+func (ofMachine) Validate() error { return nil }
 
-func (m model) Source(sidecar discovery.Sidecar) (discovery.Source, error) {
-	if m.of.Kind == Kubernetes {
-		k := watch{m.of, make(chan struct{}, 1)}
+func (o ofMachine) Source(sidecar discovery.Sidecar) (discovery.Source, error) {
+	switch s := o.source; s.Kind {
+	case Kubernetes:
+		k := watch{s, s.starting.ID, make(chan struct{}, 1)}
 		return discovery.Source{Strategy: k, Watches: true, Refresh: func() { idle.Wake(k.refresh) }}, nil
+	case Gossip:
+		return s.gossip(sidecar), nil
+	default:
+		return s.dnsConfig().Source(sidecar)
 	}
-	return m.of.gossip(sidecar), nil
+}
+
+func (s *Source) dnsConfig() dns.Config {
+	s.askServer <- s.starting.ID
+	c := dns.Default()
+	c.Names = []string{"shop."}
+	c.Type = "a"
+	c.Nameservers = []string{<-s.nameServer}
+	c.ResolvConf = ""
+	// The socket is real, so this is the only limit that runs on the real clock. The server is in this process, and
+	// needs microseconds. So the longest timeout is not reached even with a hundredth of a core.
+	c.Timeout = 30 * time.Second
+	if s.Kind == Samples {
+		c.Sampling = "always"
+	}
+	return c
 }

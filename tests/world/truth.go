@@ -26,7 +26,8 @@ type Facts struct {
 	ChangedAt time.Time // by Machine.Set
 
 	IsOn        bool
-	Side        int // machines reach each other if they have the same
+	Side        int  // machines reach each other if they have the same
+	IsIsolated  bool // it reaches neither the name server nor the API server
 	Listing     Listing
 	Contacts    []netip.Addr // what its discovery source lists
 	ForgottenAt time.Time    // by an operator
@@ -90,6 +91,9 @@ func (at *Moment) Of(m *Machine) *Facts {
 	}
 	return &at.Machines[m.ID]
 }
+
+// lacksSource reports whether the source fails for the machine with an ID.
+func (at *Moment) lacksSource(id int) bool { return at.IsAway || at.Machines[id].IsIsolated }
 
 // Record adds the present to the history.
 func (w *World) Record() *Moment {

@@ -112,19 +112,25 @@ func (w *World) Listed() (ips []netip.Addr) {
 }
 
 // Partition lets some machines reach only each other.
-func (w *World) Partition(machines ...*Machine) { w.moveTo(w.NextNumber(), machines) }
+func (w *World) Partition(machines ...*Machine) { w.moveTo(w.NextNumber(), false, machines) }
+
+// Isolate is a partition that also hides the name server and the API server from the machines.
+func (w *World) Isolate(machines ...*Machine) { w.moveTo(w.NextNumber(), true, machines) }
 
 // Rejoin ends the partitions of some machines.
-func (w *World) Rejoin(machines ...*Machine) { w.moveTo(0, machines) }
+func (w *World) Rejoin(machines ...*Machine) { w.moveTo(0, false, machines) }
 
 // Heal ends all partitions.
 func (w *World) Heal() { w.Rejoin(w.Machines...) }
 
-func (w *World) moveTo(side int, machines []*Machine) {
+func (w *World) moveTo(side int, isIsolated bool, machines []*Machine) {
 	w.Change(func() {
 		for _, m := range machines {
 			if m.Side != side {
-				m.edit(func(f *Facts) { f.Side = side })
+				m.edit(func(f *Facts) {
+					f.Side = side
+					f.IsIsolated = isIsolated
+				})
 			}
 		}
 	})
