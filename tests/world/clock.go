@@ -38,8 +38,8 @@ func (m *Machine) SetClock(offset time.Duration) {
 	m.hasClock.Store(true)
 }
 
-// OnClock runs f on the clock of the machine. The goroutines and timers that f starts keep that clock. Wrap all calls of
-// the code that runs on a machine in it.
+// OnClock runs f on the clock of the machine. The goroutines and timers that f starts keep that clock. Wrap all calls
+// of the code that runs on a machine in it.
 func (m *Machine) OnClock(f func()) {
 	if m.hasClock.Load() {
 		runWithOffset(&m.clock, f)
