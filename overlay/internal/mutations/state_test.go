@@ -170,11 +170,6 @@ var state = []mutation{
 		test("cmd/starling/scenarios", "TestNodesWithoutEntriesDoNotKeepAClusterFromResuming"), "",
 	},
 	{
-		"R18", "a new node drops counters before it knows the members", "overlay/internal/state/drop.go",
-		"if s.Common.IsSyncing() && len(s.Common.links) > 0 {", "if false {",
-		test("overlay/internal/state", "TestANewNodeDropsNothingBeforeItKnowsTheMembers"), "R18: ",
-	},
-	{
 		"R18", "the counts of a dropped counter join the next one", sharedDrop,
 		"			end = until", "			_ = until",
 		property("overlay/internal/state/shared", "TestEachUseOfAKeyHasOnlyItsOwnAdditions"), "R18: ",

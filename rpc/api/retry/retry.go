@@ -1,5 +1,7 @@
 // Package retry repeats a call where its handler did not run. The Go library and the command use it for their option
 // `retry`. It works on the messages of the API, so that no field is lost, and leaves the sending to its caller.
+//
+// This package is not public API, and can change in any release.
 package retry
 
 import (
