@@ -68,7 +68,7 @@ func TestTheBytesWrittenFollowTheChanges(t *testing.T) {
 		}
 		t.Logf("beside 12 MB, a counter that changes every %v writes %d bytes in a day", pause, meter.bytes)
 		if meter.bytes > 50e6 || meter.rewrites > 1 {
-			t.Errorf("%d bytes in a day, and the whole file %d times; want at most 50 MB, and at most once", meter.bytes, meter.rewrites)
+			t.Errorf("%d bytes in a day, and the whole file %d times; want at most 50 MB, and once", meter.bytes, meter.rewrites)
 		}
 	})
 }
