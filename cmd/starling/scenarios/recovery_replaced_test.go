@@ -43,6 +43,7 @@ func TestAnAbsentInstanceIsRecoveredAfterAllOthersWereReplaced(t *testing.T) {
 				withRecoveringCaches(t, func(_ *testing.T, c *caches) {
 					others := c.Except(c.Node(3))
 					begin, end := stepsOf(c, c.Node(3))
+					c.Sleep(spread) // or node 3 can learn of a member only in the outage, and take it for a replacement
 					begin()
 					c.Sleep(30 * time.Second)
 					c.purge()
