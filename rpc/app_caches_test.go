@@ -119,3 +119,27 @@ func TestTheCachesOfANodeAreLimited(t *testing.T) {
 		}
 	})
 }
+
+func TestALeaseDoesNotOvertakeTheInvalidationsThatWaitForAnApplication(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestService(t)
+		go s.KeepLeases(t.Context())
+		a := s.cacheApp(prices, stock)
+		s.take(a)
+		caughtUp := time.Now().UnixMilli()
+		id := protocol.MsgID{Origin: nodeID(2), Stream: protocol.TopicStream(prices), Seq: 1}
+		s.Handle(protocol.Deliver{ID: id, Body: protocol.CastBody{Method: prices, Payload: []byte(`["a"]`)}})
+		time.Sleep(3 * leaseEvery)
+		last, _ := s.leases(a)
+		if l := last[prices]; l.GetSureAt() != caughtUp || !strings.Contains(l.GetDoubt(), "arrive faster") {
+			t.Errorf("the cache with a backlog has %v, and had none at %d", l, caughtUp)
+		}
+		if l := last[stock]; l.GetSureAt() <= caughtUp || l.GetDoubt() != "" {
+			t.Errorf("the other cache has %v", l)
+		}
+		time.Sleep(leaseEvery)
+		if last, _ = s.leases(a); last[prices].GetSureAt() <= caughtUp || last[prices].GetDoubt() != "" {
+			t.Errorf("the application has taken its events, and gets %v", last[prices])
+		}
+	})
+}

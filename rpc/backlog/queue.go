@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -133,6 +134,12 @@ func (q *Queue) Parts() int { return q.parts }
 
 // HasEvents reports whether Next may have an event.
 func (q *Queue) HasEvents() bool { return len(q.turns) > 0 || q.gapForAll != "" }
+
+// HasEventsOf reports whether the application has yet to receive events of a topic, or of the backlog that it shares.
+func (q *Queue) HasEventsOf(topic string) bool {
+	b := cmp.Or(q.backlogs[topic], q.backlogs[""])
+	return b != nil && len(b.events) > 0
+}
 
 // Subscribed is called when a topic was added or has a new setting. In a shared backlog, that applies to all topics.
 func (q *Queue) Subscribed(topic string, isNew bool) {

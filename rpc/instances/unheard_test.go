@@ -15,6 +15,11 @@ func TestWhichInstancesWithAMethodAreUnheard(t *testing.T) {
 		return m
 	}
 	justDead := func(n int, name string) *protocol.Member { return since(time.Second, dead(n, name, "m")) }
+	justEnded := func() *protocol.Member {
+		m := since(time.Second, ended(stopped(2, "b", "m")))
+		m.Entry.Condition.Order = protocol.OrderTerminate
+		return m
+	}
 	both := records{address(1), address(2)}
 	dropped := with(address(2), func(r *Record) { r.Listed, r.Withdrawn, r.WithdrawnAt = false, true, ago(time.Second) })
 	for name, c := range map[string]struct {
@@ -34,6 +39,8 @@ func TestWhichInstancesWithAMethodAreUnheard(t *testing.T) {
 		"it left before its application":    {nil, members{stopped(2, "b", "m")}, "b"},
 		"it leaves before its application":  {nil, members{stopping(alive(2, "b", "m"))}, "b"},
 		"it leaves after its application":   {nil, members{afterExit(stopping(alive(2, "b", "m")))}, ""},
+		"it has just ended, and is listed":  {both, members{justEnded()}, "b"},
+		"it has just ended, and is not":     {nil, members{justEnded()}, ""},
 		"its successor has joined":          {nil, members{dead(2, "b", "m"), joined(time.Minute, alive(3, "b"))}, ""},
 		"its successor crashed unreached":   {nil, members{dead(2, "b", "m"), dead(3, "b")}, "b"},
 		"it is listed and never joined":     {both, nil, addr(2)},
