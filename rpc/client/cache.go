@@ -8,9 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
@@ -18,7 +18,6 @@ import (
 
 const (
 	cacheBound = 5 * time.Second // of a lease, of an entry without one, and until a key is dropped again
-	keysMax    = 10_000          // beyond this many keys that wait to be dropped again, allKeys replaces them
 	allKeys    = "\xff"          // it is not valid UTF-8, so no message has such a key
 )
 
@@ -39,20 +38,24 @@ type CacheStats struct {
 type Cache[V any] struct {
 	client        *Client
 	topic, sender string
-	load          func(context.Context, string) (V, error)
+	load          func(context.Context, string) (V, error) // can be nil
 	opts          CacheOptions
 	began         time.Time // the times below count from it, because the monotonic clock alone is faster to read
 
+	messages atomic.Pointer[subscription] // nil until the cache can have entries
+
 	mu            sync.Mutex // guards the rest
 	entries       map[string]*cached[V]
-	used          list.List                // the keys of the loaded entries, the least recently used first
-	again         map[string]time.Duration // when a key is dropped again
+	used          list.List // the keys of the loaded entries, the least recently used first
+	again         secondDrops
 	leasedUntil   time.Duration
+	offeredUntil  time.Duration // the end of the newest lease, which can still wait behind invalidations
 	doubt, logged string
 	stats         CacheStats
 }
 
 type cached[V any] struct {
+	needs          loadNeeds
 	value          V
 	err            error
 	done           chan struct{}
@@ -62,17 +65,17 @@ type cached[V any] struct {
 
 // Cache returns a cache of load, whose invalidations reach each cache with this name. An entry lives only five seconds
 // while the sidecar of this process, or of another instance with this cache, is known to be absent. ctx limits only the
-// wait for the sidecar.
+// wait for the sidecar. load can be nil in a process that only invalidates, or that uses [Cache.GetWith].
 func (c *Client) Cache[V any](
 	ctx context.Context, name string, load func(ctx context.Context, key string) (V, error), o CacheOptions,
 ) (*Cache[V], error) {
-	if name == "" || load == nil || o.TTL < 0 || o.MaxSize < 0 {
-		return nil, newError("BAD_REQUEST", "a cache needs a name and a function, and no option can be negative")
+	if name == "" || o.TTL < 0 || o.MaxSize < 0 {
+		return nil, newError("BAD_REQUEST", "a cache needs a name, and no option can be negative")
 	}
 	cache := &Cache[V]{
 		client: c, topic: "starling-cache." + name, sender: rand.Text(), load: load, began: time.Now(),
 		opts:    CacheOptions{TTL: min(cmp.Or(o.TTL, 300*time.Second), forever), MaxSize: cmp.Or(o.MaxSize, 10_000)},
-		entries: map[string]*cached[V]{}, again: map[string]time.Duration{},
+		entries: map[string]*cached[V]{},
 	}
 	if _, exists := c.caches.LoadOrStore(cache.topic, cache.renew); exists {
 		return nil, newError("BAD_REQUEST", "the client already has the cache "+name)
@@ -85,14 +88,25 @@ func (c *Client) Cache[V any](
 }
 
 // Get returns the value of a key, and loads it if needed. Callers share a load and its error, and the value. So the
-// load goes on if ctx ends, and needs a timeout of its own. It must not get its own key. A panic becomes its error.
-func (c *Cache[V]) Get(ctx context.Context, key string) (value V, _ error) {
+// load goes on if ctx ends, and needs a timeout of its own. A panic becomes its error. A load that asks for its own
+// key, with the context that it has got, gets an error.
+func (c *Cache[V]) Get(ctx context.Context, key string) (V, error) {
+	return c.GetWith(ctx, key, c.load)
+}
+
+// GetWith is like Get, with a function for this call.
+func (c *Cache[V]) GetWith(
+	ctx context.Context, key string, load func(ctx context.Context, key string) (V, error),
+) (value V, _ error) {
+	if load == nil {
+		return value, newError("BAD_REQUEST", "the cache has no function that loads a key; pass one to GetWith")
+	}
 	c.mu.Lock()
 	now, e := time.Since(c.began), c.entries[key]
 	if e != nil && now < e.expires && now < max(c.leasedUntil, e.began+cacheBound) {
 		c.stats.Hits++
 	} else {
-		e = c.loadLocked(context.WithoutCancel(ctx), now, key)
+		e = c.loadLocked(context.WithoutCancel(ctx), now, key, load)
 	}
 	if e.place != nil {
 		c.used.MoveToBack(e.place)
@@ -100,6 +114,17 @@ func (c *Cache[V]) Get(ctx context.Context, key string) (value V, _ error) {
 		return e.value, nil
 	}
 	c.mu.Unlock()
+	return e.await(ctx)
+}
+
+func (e *cached[V]) await(ctx context.Context) (value V, _ error) {
+	if caller, ok := ctx.Value(loadKey{}).(*loadNeeds); ok {
+		caller.count(&e.needs, 1)
+		defer caller.count(&e.needs, -1)
+		if e.needs.includes(caller) {
+			return value, newError("BAD_REQUEST", "a load of the cache asks for its own key")
+		}
+	}
 	select {
 	case <-e.done:
 		return e.value, e.err
@@ -137,7 +162,8 @@ func (c *Cache[V]) Stats() CacheStats {
 func (c *Cache[V]) connect(ctx context.Context) error {
 	lasting, cancel := context.WithCancel(c.client.closed)
 	stop := context.AfterFunc(ctx, cancel)
-	events, err := c.client.ListenWith(lasting, c.topic, SkipWhenSlow())
+	var messages *subscription
+	events, err := c.client.ListenWith(lasting, c.topic, SkipWhenSlow(), func(sub *subscription) { messages = sub })
 	if err == nil {
 		err = c.client.Handle(ctx, c.topic, func(context.Context, *Request) (Payload, error) { return JSON(c.Stats()) })
 	}
@@ -145,15 +171,21 @@ func (c *Cache[V]) connect(ctx context.Context) error {
 		cancel()
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	c.client.running.Go(func() { events(c.receive) })
+	c.messages.Store(messages)
+	c.client.running.Go(func() {
+		defer c.client.caches.Delete(c.topic) // further leases would pile up
+		events(c.receive)
+	})
 	return nil
 }
 
-func (c *Cache[V]) loadLocked(ctx context.Context, now time.Duration, key string) *cached[V] {
+func (c *Cache[V]) loadLocked(
+	ctx context.Context, now time.Duration, key string, load func(context.Context, string) (V, error),
+) *cached[V] {
 	c.logLapseLocked(now)
 	c.removeLocked(key)
 	e := &cached[V]{done: make(chan struct{}), began: now, expires: now + c.opts.TTL}
-	if again := max(c.again[key], c.again[allKeys]); again > now {
+	if again := c.again.of(key); again > now {
 		e.expires = min(e.expires, again)
 	}
 	c.entries[key] = e
@@ -161,7 +193,7 @@ func (c *Cache[V]) loadLocked(ctx context.Context, now time.Duration, key string
 	go func() {
 		defer c.finish(key, e)
 		e.err = errors.New("the load has not returned")
-		e.value, e.err = c.load(ctx, key)
+		e.value, e.err = load(context.WithValue(ctx, loadKey{}, &e.needs), key)
 	}()
 	return e
 }
@@ -205,11 +237,10 @@ func (c *Cache[V]) dropLocked(key string) {
 	if key == allKeys {
 		c.flushLocked()
 	}
-	if len(c.again) >= keysMax {
-		clear(c.again)
-		key = allKeys
+	if c.again.add(key, time.Since(c.began)) {
+		c.client.loud().Warn("entries of the cache live only 5 seconds", "cache", c.topic,
+			"why", "more than 25,000 keys a second are invalidated")
 	}
-	c.again[key] = time.Since(c.began) + cacheBound
 }
 
 // receive ignores errors, because the lease ends with the subscription.
@@ -230,18 +261,30 @@ func (c *Cache[V]) receive(e Event, _ error) bool {
 	return true
 }
 
-// renew uses the sidecar's time, because the lease can have waited in the socket.
+// renew uses the sidecar's time, because the lease can have waited in the socket. If that is in the future, the clock
+// was set back. The lease takes effect after the invalidations that have arrived before it.
 func (c *Cache[V]) renew(lease *starlingv1.CacheLease) {
+	c.mu.Lock()
+	until := time.Since(c.began) + cacheBound - time.Since(time.UnixMilli(lease.GetSureAt())).Abs()
+	c.offeredUntil = until
+	c.doubt = lease.GetDoubt()
+	c.mu.Unlock()
+	if messages := c.messages.Load(); messages != nil {
+		messages.events.push(&delivery{then: func() { c.extend(until) }})
+	} else {
+		c.extend(until)
+	}
+}
+
+func (c *Cache[V]) extend(until time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Since(c.began)
-	until := now + cacheBound - max(time.Since(time.UnixMilli(lease.GetSureAt())), 0)
 	if c.leasedUntil <= now && now < until {
 		c.flushLocked()
 	}
 	c.leasedUntil = max(c.leasedUntil, until)
-	c.doubt = lease.GetDoubt()
-	maps.DeleteFunc(c.again, func(_ string, at time.Duration) bool { return at <= now })
+	c.again.age(now)
 	c.logLapseLocked(now)
 }
 
@@ -249,6 +292,9 @@ func (c *Cache[V]) logLapseLocked(now time.Duration) {
 	why := ""
 	if now >= max(c.leasedUntil, cacheBound) {
 		why = c.client.whyNoLease(c.doubt)
+	}
+	if why != "" && now < c.offeredUntil {
+		why = "invalidations arrive faster than this process handles them"
 	}
 	if why == "" && c.logged != "" {
 		c.client.loud().Warn("entries of the cache have their full life again", "cache", c.topic)

@@ -332,6 +332,46 @@ func TestALoadThatAnInvalidationOvertakesIsNeitherSharedNorKept(t *testing.T) {
 	})
 }
 
+func TestACacheWithoutAFunctionTakesOneForEachCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache := leaselessCache[time.Time](t, client.CacheOptions{}, nil)
+		if _, err := cache.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "GetWith") {
+			t.Errorf("Get returns %v", err)
+		}
+		for range 2 {
+			_, err := cache.GetWith(t.Context(), "a", loadTime)
+			succeeds(t, err)
+		}
+		if got, want := cache.Stats(), (client.CacheStats{Hits: 1, Loads: 1}); got != want {
+			t.Errorf("the cache has %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestLoadsInACircleFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		needs := map[string]string{"own": "own", "a": "b", "b": "a", "left": "base", "right": "base"}
+		var cache *client.Cache[string]
+		cache = leaselessCache(t, client.CacheOptions{}, func(ctx context.Context, key string) (string, error) {
+			time.Sleep(time.Second)
+			if needs[key] == "" {
+				return key, nil
+			}
+			return cache.Get(ctx, needs[key])
+		})
+		var callers sync.WaitGroup
+		for key, needed := range needs {
+			callers.Go(func() {
+				_, err := cache.Get(t.Context(), key)
+				if fails := err != nil && strings.Contains(err.Error(), "its own key"); fails != (needed != "base") {
+					t.Errorf("the key %s gets %v", key, err)
+				}
+			})
+		}
+		callers.Wait()
+	})
+}
+
 func TestAHitAllocatesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache := leaselessCache(t, client.CacheOptions{}, loadTime)
