@@ -4,21 +4,26 @@ import assert from 'node:assert/strict';
 import { performance } from 'node:perf_hooks';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import type { WorkerCache } from '../src/cache.js';
+import { flushCaches, type WorkerCache } from '../src/cache.js';
 import type { CacheLease } from '../src/gen/starling/v1/session_pb.js';
-import { App, type CacheOptions, Event } from '../src/index.js';
+import { App, type CacheOptions, Event, StarlingError } from '../src/index.js';
+import { Server, Subscription } from '../src/server.js';
+import type { Leaseholder } from '../src/session.js';
 import { Mesh } from '../src/testing/index.js';
-import { Agent, Log, onGap, until } from './helpers.js';
+import { Agent, Log, onGap, PATIENCE, until } from './helpers.js';
 
 const logger = new Log();
 
 /** Returns a cache without a sidecar, with a clock of its own. A value is the number of its load. */
 function worker(t: TestContext, options: CacheOptions = {}) {
   let now = 1_000_000;
+  t.mock.reset(); // or the end of the test would restore the clock of an earlier worker
   t.mock.method(performance, 'now', () => now);
   t.mock.method(Date, 'now', () => now);
+  const log = new Log();
+  const app = new App('test', { logger: log });
   const load = (): number => cache.stats.loads;
-  const cache = new App('test', { logger }).cache('prices', load, options) as WorkerCache<number>;
+  const cache = app.cache('prices', load, options) as WorkerCache<number>;
   const renew = (age = 0) => cache.renew({ sureAt: BigInt(now - age), doubt: '' } as CacheLease);
   const wait = (seconds: number, isSure = true) => {
     for (let i = 0; i < seconds; i++) {
@@ -27,7 +32,7 @@ function worker(t: TestContext, options: CacheOptions = {}) {
     }
   };
   renew();
-  return { cache, renew, wait };
+  return { cache, renew, wait, log };
 }
 
 for (const [isSure, life] of [
@@ -58,8 +63,7 @@ test('only a current lease ends a doubt, and only a long doubt flushes', async t
 });
 
 test('a receiver drops a key again after five seconds, and all keys for a message that it cannot read', async t => {
-  const many = Array.from({ length: 10_000 }, (_, n) => `${n}`);
-  for (const message of [['a'], undefined, 'a', [1], [...many, 'a', 'z']]) {
+  for (const message of [['a'], undefined, 'a', [1], ['z', 'a']]) {
     const { cache, wait } = worker(t);
     await cache.get('a');
     cache.receive(new Event('', message));
@@ -70,6 +74,82 @@ test('a receiver drops a key again after five seconds, and all keys for a messag
     wait(100);
     assert.equal(await cache.get('a'), 3);
   }
+});
+
+test('other keys shorten a life only beyond a limit that is logged', async t => {
+  for (const [rate, loads] of [
+    [21_000, 1],
+    [26_000, 2],
+  ] as const) {
+    const { cache, wait, log } = worker(t);
+    const { now } = performance;
+    for (let second = 0; second < 6; second++) {
+      const time = now();
+      performance.now = () => time; // a mock records each call
+      const keys = Array.from({ length: rate }, (_, n) => `${second}-${n}`);
+      cache.receive(new Event('', keys));
+      performance.now = now;
+      wait(1);
+    }
+    await cache.get('unchanged');
+    wait(10);
+    assert.equal(await cache.get('unchanged'), loads);
+    assert.equal(log.text.split('more than 25,000 keys a second').length, loads);
+  }
+});
+
+test('a clock that is set back does not prolong a lease', async t => {
+  const { cache, renew, wait } = worker(t);
+  await cache.get('a');
+  for (let i = 0; i < 5; i++) {
+    wait(1, false);
+    renew(-3_600_000);
+  }
+  assert.equal(await cache.get('a'), 2);
+});
+
+test('a lease waits for the invalidations before it', async () => {
+  const server = new Server(logger);
+  const order: string[] = [];
+  const onGap = () => setImmediate().then(() => order.push('flush'));
+  server.subscriptions.set('t', new Subscription('t', () => {}, onGap, 'skip'));
+  const renew: Leaseholder['renew'] = (_, inTurn) => inTurn(() => order.push('lease'));
+  server.caches.set('t', { renew } as Leaseholder);
+  server.renew({ topic: 't' } as CacheLease);
+  server.event('t', undefined);
+  server.renew({ topic: 't' } as CacheLease);
+  await until(() => order.length === 3);
+  assert.deepEqual(order, ['lease', 'flush', 'lease']);
+});
+
+test('an integer means its decimal string, and a call can bring its function', async () => {
+  const cache = new App('test', { logger }).cache<string[]>('prices');
+  assert.throws(() => cache.get('a'), /call get\(key, load\)/);
+  const value = await cache.get(42, key => [key]);
+  assert.deepEqual(value, ['42']);
+  for (const key of ['42', 42, 42n]) assert.equal(await cache.get(key, () => []), value);
+  cache.invalidate(42);
+  assert.deepEqual(await cache.get('42', () => []), []);
+});
+
+test('loads in a circle fail, and others can share a load', async () => {
+  const needs: Record<string, string> = { own: 'own', a: 'b', b: 'a', left: 'base', right: 'base' };
+  const load = async (key: string): Promise<string> => {
+    await setImmediate();
+    return needs[key] ? cache.get(needs[key]) : key;
+  };
+  const cache = new App('test', { logger }).cache('prices', load);
+  const results = await Promise.all(Object.keys(needs).map(key => cache.get(key).catch(error => error.message)));
+  assert.deepEqual(results, [...Array(3).fill('a load of the cache asks for its own key'), 'base', 'base']);
+});
+
+test('a flush repeats refused invalidations until its timeout', async () => {
+  let refusals = 2;
+  const sendAll = async () => (refusals-- > 0 ? new StarlingError('OVERLOADED', 'no memory') : undefined);
+  const flush = (timeout: number) => flushCaches([{ sendAll } as Leaseholder], async () => {}, { timeout });
+  await assert.rejects(flush(0), { code: 'OVERLOADED', message: 'invalidations still wait: no memory' });
+  await flush(PATIENCE);
+  assert.equal(refusals, -1);
 });
 
 test('the least recently used entry goes first', async t => {
@@ -102,8 +182,11 @@ test('callers share a load, unless it has failed or an invalidation has overtake
 test('bad arguments are refused', () => {
   const app = new App('test', { logger });
   const cache = app.cache('prices', String);
-  assert.throws(() => cache.get(42 as never), /must be a string, not a number/);
-  assert.throws(() => cache.invalidate(null as never), /must be a string/);
+  for (const key of [true, null, 1.5, 2 ** 53, Number.NaN] as never[]) {
+    assert.throws(() => cache.get(key), /must be a string or a safe integer, not/);
+    assert.throws(() => cache.invalidate(key), /must be a string or a safe integer, not/);
+  }
+  assert.throws(() => app.cache('other', { ttl: 5 } as never), /must be a function/);
   assert.throws(() => app.cache('prices', String), /already has the cache prices/);
   assert.throws(() => app.cache('other', String, { ttl: '5' as never }), /positive ttl/);
 });
@@ -120,7 +203,7 @@ test('invalidations wait for the start, and close() sends one clear for too many
   cache.invalidate('early');
   await writer.start();
   await until(() => messages.includes('early'));
-  for (let n = 0; n < 25_000; n++) cache.invalidate(`${n}`);
+  for (let n = 0; n < 36_000; n++) cache.invalidate(`${n}`);
   await writer.close({ timeout: 60_000 });
   await until(() => messages.includes(undefined));
 });
