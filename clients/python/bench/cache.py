@@ -1,15 +1,23 @@
-"""Compares a hit with cachetools, and measures what idle caches cost a sidecar. Run it with `make bench-caches`."""
+"""Compares a hit with cachetools and with Django's Redis backend, and measures what idle caches cost a sidecar.
+
+Run it with `make bench-caches`.
+"""
 
 import argparse
 import asyncio
 import importlib
+import os
 import socket
 import statistics
 import struct
+import subprocess
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
+
+from django.conf import settings
+from django.core.cache import caches
 
 from starlingmesh import App, aio
 from starlingmesh.testing import Sidecars
@@ -18,11 +26,11 @@ KEYS = [f"item-{n}" for n in range(1000)]
 ROUNDS, PASSES, WORKERS = 9, 100, 8
 
 
-def time_hits(get: Callable[[str], object]) -> float:
+def time_hits(get: Callable[[str], object], passes: int = PASSES) -> float:
     began = time.perf_counter_ns()
-    for key in KEYS * PASSES:
+    for key in KEYS * passes:
         get(key)
-    return (time.perf_counter_ns() - began) / (PASSES * len(KEYS))
+    return (time.perf_counter_ns() - began) / (passes * len(KEYS))
 
 
 async def compare_hits(path: str) -> None:
@@ -45,6 +53,27 @@ async def compare_hits(path: str) -> None:
                 times["Starling with asyncio"].append((time.perf_counter_ns() - began) / (PASSES * len(KEYS)))
     for name, rounds in times.items():
         print(f"{name}: {statistics.median(rounds):.0f} ns")
+
+
+def compare_backends(path: str) -> None:
+    os.environ["STARLING_SOCKET"] = path
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    redis = {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://127.0.0.1:{port}"}
+    near = {"BACKEND": "starlingmesh.django.NearCache", "LOCATION": "RedisCache"}
+    settings.configure(CACHES={"NearCache": near, "RedisCache": redis})
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server, ExitStack() as stack:
+        stack.callback(server.terminate)
+        next(line for line in server.stdout or () if "Ready to accept" in line)
+        caches["RedisCache"].set_many({key: {"name": key, "cents": 45} for key in KEYS})
+        caches["NearCache"].get_many(KEYS)
+        times: dict[str, list[float]] = {alias: [] for alias in caches}
+        for _ in range(ROUNDS):
+            for alias, rounds in times.items():
+                rounds.append(time_hits(caches[alias].get, passes=1))
+    for alias, rounds in times.items():
+        print(f"Django's {alias}: {statistics.median(rounds):.0f} ns")
 
 
 def cpu_seconds(path: str) -> float:
@@ -80,6 +109,7 @@ def main() -> None:
     options = parser.parse_args()
     with Sidecars(nodes=1) as cluster:
         asyncio.run(compare_hits(cluster.sockets["node-1"]))
+        compare_backends(cluster.sockets["node-1"])
     compare_idle(options.idle)
 
 
