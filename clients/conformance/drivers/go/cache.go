@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"strconv"
+	"strings"
 
 	"github.com/starlingmesh/starling/rpc/client"
 )
@@ -26,6 +28,9 @@ func (d *driver) useCache(ctx context.Context, c *command) (_ object, err error)
 		text, failure := d.cache.Get(ctx, c.Key)
 		return object{"text": text, "failed": failure != nil}, nil
 	case "invalidate":
+		for n := range c.Count {
+			d.cache.Invalidate(strings.Repeat("k", c.Length) + strconv.Itoa(n))
+		}
 		d.cache.Invalidate(c.Key)
 	case "clear":
 		d.cache.Clear()

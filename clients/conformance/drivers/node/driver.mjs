@@ -118,7 +118,10 @@ const commands = {
   },
   commit: ({ key, text }) => void database.set(key, text),
   get: ({ key }) => cache.get(key).then(text => ({ text }), () => ({ failed: true })),
-  invalidate: ({ key }) => cache.invalidate(key),
+  invalidate({ key, count = 0, length = 0 }) {
+    for (let n = 0; n < count; n++) cache.invalidate('k'.repeat(length) + n);
+    cache.invalidate(key);
+  },
   clear: () => cache.clear(),
   cancel: ({ call }) => open.get(call).abort(),
 };

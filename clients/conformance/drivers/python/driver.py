@@ -237,7 +237,9 @@ class Driver:
         except KeyError:
             return {"failed": True}
 
-    async def invalidate(self, key: str) -> None:
+    async def invalidate(self, key: str, count: int = 0, length: int = 0) -> None:
+        for n in range(count):
+            self.cached.invalidate("k" * length + str(n))
         await self.run_it(self.cached.invalidate, key)
 
     async def clear(self) -> None:
