@@ -11,17 +11,27 @@ import (
 
 // This file reports the instances that a call leaves out. They make its outcome `unknown`, unless they get results.
 
-// settleLeftOutLocked returns the instances that a call leaves out, when it has all other results. If a follow-up is
-// due for each, they get failed results instead, because `unknown` would cause a needless retry.
+// auditLocked returns what a call lacks, when it has all its results.
+func (s *Service) auditLocked(c *call) planner.Audit {
+	var resumedAt time.Time
+	if s.cfg.ResumedAt != nil {
+		resumedAt = s.cfg.ResumedAt()
+	}
+	now := time.Now()
+	audit := c.plan.Audit(now, s.Instances(), resumedAt)
+	audit.LeftOut = s.settleLeftOutLocked(now, c, audit.LeftOut)
+	return audit
+}
+
+// settleLeftOutLocked returns the instances that stay left out. If a follow-up is due for each, they get failed results
+// instead, because `unknown` would cause a needless retry.
 //
 // After a large outage, these results would cost more than the call. So if a summary cannot name them all, one result
 // stands for them, and the others stay left out.
 //
 // The results have no node ID, so no library retries them. A retry names its nodes, and such a call excuses a sidecar
 // that has left. The library would merge that excuse into its results, and report `all`.
-func (s *Service) settleLeftOutLocked(c *call) instances.LeftOut {
-	now := time.Now()
-	leftOut := c.plan.LeftOut(now, s.Instances)
+func (s *Service) settleLeftOutLocked(now time.Time, c *call, leftOut instances.LeftOut) instances.LeftOut {
 	if len(leftOut.Instances) == 0 || !c.plan.IsFollowed {
 		return leftOut
 	}

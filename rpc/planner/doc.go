@@ -32,7 +32,7 @@
 //	call.go     a call, and the selection without a plan
 //	policy.go   which kinds of instances a call waits for
 //	judge.go    the state in a result, and whether a failure counts
-//	unknown.go  the instances that a node which replied knows, and the caller does not
+//	audit.go    whether a call that has ended lacks an instance
 //	machine.go  the events and outputs of calls with a plan
 //	batch.go    their selection, their batches and their end
 //	round.go    which instances are in the next round, and which get a result instead

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +9,8 @@ import (
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
 )
+
+func (w *cluster) audit(c *Call) Audit { return c.Audit(w.now, w.instances(), time.Time{}) }
 
 func TestACallIsIncompleteIfANodeThatRepliedKnowsMoreThanTheCaller(t *testing.T) {
 	const unknown, named = "knows an instance", "did not know c"
@@ -45,7 +48,7 @@ func TestACallIsIncompleteIfANodeThatRepliedKnowsMoreThanTheCaller(t *testing.T)
 			w.happen(c.later, "c")
 		}
 
-		if got := call.Overlooked(w.now, w.instances); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := w.audit(call).Doubt; (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -58,14 +61,13 @@ func TestACallIsIncompleteIfTheInstanceThatItHasExcusedIsAtAnAddressThatItAwaits
 		w.happen("members", "b")
 		w.happen("list", "x")
 		call := &Call{Table: w.instances()}
-		address, old := call.Table.Named(addressOf("x")), w.process("b").member
+		old := w.process("b").member
 
 		call.Count(&Result{Node: old.Entry.ID, Name: "b"}, Judgment{IsExcused: isExcused})
 		w.now = w.now.Add(time.Second)
 		w.happen("move", "b@x")
-		call.unknown.noteMoved(address, w.instances().Current(address))
 
-		if got := call.Overlooked(w.now, w.instances); (got != "") != isExcused {
+		if got := w.audit(call).LeftOut.Instances; slices.Contains(got, "b") != isExcused {
 			t.Errorf("excused: %t; got %q", isExcused, got)
 		}
 	}
@@ -77,10 +79,10 @@ func TestAListThatExcusesAnInstanceAlsoBringsThoseThatRanBeforeTheCall(t *testin
 		isExcused, isDoubted bool
 	}{
 		"c has run for an hour":     {during: "members list", isExcused: true, isDoubted: true},
-		"nothing is excused":        {during: "members list"},
+		"nothing is excused":        {during: "members list", isDoubted: true},
 		"c has started in the call": {during: "return list", isExcused: true},
 		"the first list had c":      {before: "list", during: "members", isExcused: true},
-		"no list has c":             {during: "members", isExcused: true},
+		"no list has c":             {during: "members", isExcused: true, isDoubted: true},
 	} {
 		w := &cluster{now: epoch}
 		w.happen("members", "a")
@@ -95,7 +97,7 @@ func TestAListThatExcusesAnInstanceAlsoBringsThoseThatRanBeforeTheCall(t *testin
 		}
 		call.Count(&Result{Node: peer.ID{8}, Name: "b"}, Judgment{IsExcused: c.isExcused})
 
-		if got := call.Overlooked(w.now, w.instances); (got != "") != c.isDoubted {
+		if got := w.audit(call).Doubt; (got != "") != c.isDoubted {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
@@ -108,7 +110,7 @@ func TestANewMemberThatAReplyNamesCannotHideAnOlderOne(t *testing.T) {
 	}{
 		"c has run for an hour":      {event: "members", newest: "d", isDoubted: true},
 		"c is just joining":          {event: "appear", newest: "d"},
-		"the caller knew the newest": {event: "members", newest: "a"},
+		"the caller knew the newest": {event: "members", newest: "a", isDoubted: true},
 	} {
 		w := &cluster{now: epoch}
 		w.happen("members", "a")
@@ -120,7 +122,7 @@ func TestANewMemberThatAReplyNamesCannotHideAnOlderOne(t *testing.T) {
 		known := protocol.Known{Newest: w.process(c.newest).member.Entry.ID.Prefix(), NewestAge: 500}
 		call.Hear(peer.ID{9}, known, time.Second)
 
-		if got := call.Overlooked(w.now, w.instances); strings.Contains(got, "did not know c") != c.isDoubted {
+		if got := w.audit(call).Doubt; strings.Contains(got, "did not know c") != c.isDoubted {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
@@ -131,7 +133,8 @@ func TestTheSuccessorOfAnInstanceThatACallHasAwaitedIsLeftOutUnlessItHasAResult(
 		w := &cluster{now: epoch}
 		w.happen("members", "a")
 		w.happen("members", "b")
-		call := &Call{Table: w.instances(), restarting: []string{"b"}}
+		call := &Call{Table: w.instances(), Started: w.now}
+		call.Count(&Result{Name: "a", HasSucceeded: true}, Judgment{})
 
 		w.happen("restart", "b")
 		w.now = w.now.Add(time.Second)
@@ -140,7 +143,7 @@ func TestTheSuccessorOfAnInstanceThatACallHasAwaitedIsLeftOutUnlessItHasAResult(
 			call.Count(&Result{Node: w.process("b2").member.Entry.ID, Name: "b2", HasSucceeded: true}, Judgment{})
 		}
 
-		if got := strings.Join(call.LeftOut(w.now, w.instances).Instances, " "); got != want {
+		if got := strings.Join(w.audit(call).LeftOut.Instances, " "); got != want {
 			t.Errorf("with a result: %t; got %q, want %q", hasResult, got, want)
 		}
 	}
@@ -160,13 +163,14 @@ func TestACallerThatHasStalledTrustsNoEndUntilAnotherNodeReplies(t *testing.T) {
 		w := &cluster{now: epoch}
 		w.happen("members", "a")
 		call := &Call{Table: w.instances(), Started: epoch.Add(c.since)}
-		call.Hear(call.Table.Roster.Self, protocol.Known{Newest: 1}, 0)
+		known := protocol.Known{Newest: call.Table.Roster.Self.Prefix()}
+		call.Hear(call.Table.Roster.Self, known, 0)
 		if c.hasWitness {
-			call.Hear(peer.ID{9}, protocol.Known{Newest: 1}, 0)
+			call.Hear(peer.ID{9}, known, 0)
 		}
 		call.Count(&Result{Node: peer.ID{8}, Name: "b"}, Judgment{IsExcused: c.isExcused})
 
-		if got := call.Unconfirmed(epoch); (got != "") != c.isDoubted {
+		if got := call.Audit(w.now, call.Table, epoch).Doubt; (got != "") != c.isDoubted {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
