@@ -3,7 +3,6 @@ package protocol
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/starlingmesh/starling/internal/base/restart"
 )
@@ -27,7 +26,7 @@ func HoldersOf(roster *Roster) Holders {
 
 // CompareClaims orders members by the evidence that they run, and then by their start.
 func CompareClaims(a, b *Member) int {
-	return cmp.Or(cmp.Compare(evidenceOf(a), evidenceOf(b)), cmp.Compare(a.Entry.Started, b.Entry.Started))
+	return cmp.Or(cmp.Compare(evidenceOf(a), evidenceOf(b)), CompareStarts(a, b))
 }
 
 func evidenceOf(m *Member) int {
@@ -66,8 +65,7 @@ func (h Holders) SuccessorOf(m *Member) *Member {
 
 // HasStartedAfter reports whether a member can have started after the end of another one, which is noticed late.
 func HasStartedAfter(m, ended *Member) bool {
-	started := time.UnixMilli(int64(m.Entry.Started))
-	return m.Entry.Started > ended.Entry.Started && started.After(ended.Since.Add(-restart.DownWithin))
+	return CompareStarts(m, ended) > 0 && m.StartedAt().After(ended.Since.Add(-restart.DownWithin))
 }
 
 // Ended returns the members that are down or have left, in the order of their IDs. It omits a process whose name or

@@ -51,6 +51,7 @@ func TestGoldenFramesDoNotChange(t *testing.T) {
 // A field that is zero is not in the golden frame.
 func TestSamplesSetEveryField(t *testing.T) {
 	zeroWanted := map[string]bool{"Record.Entry": true, "Record.Down": true, "Record.Opinions": true, "Record.Tombstone": true, "CallID.Target": true, "CastBody.Mode": true, "Tag.Value": true,
+		"Record.Age":   true,
 		"Hello.Uptime": true, "Record.EndedFor": true, "NodeResult.Name": true, "Gossip.Age": true, "Gossip.Stamp": true,
 		"Hello.Clock": true, "Ping.Unreached": true, "Entry.Signed": true, "Record.DownProof": true,
 		"StateUpdate.Put": true, "StateUpdate.Delete": true, "StateUpdate.Shared": true, "StatePull.Versions": true, "StatePull.Hashes": true, "StatePull.After": true,

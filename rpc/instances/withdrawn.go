@@ -23,7 +23,7 @@ func (t *Table) noteWithdrawn(now time.Time) {
 	for _, i := range t.byName {
 		if m := i.Member; m != nil && m.TakesPart() {
 			hasAll = hasAll && i.IsListed()
-			areNew = areNew && now.Sub(startOf(m)) < protocol.RecentlyDown
+			areNew = areNew && now.Sub(m.StartedAt()) < protocol.RecentlyDown
 		}
 	}
 	// A new node would take each record that its second sample lacks for dropped. The older nodes know better.
@@ -40,8 +40,8 @@ func (t *Table) noteWithdrawn(now time.Time) {
 		if r := i.Record; r != nil {
 			// A machine boots again, and its sidecar stops before the list has it again. The list has dropped only
 			// the sidecar before it, even if this node has read that after the boot.
-			hadIt := r.Since.After(startOf(m)) || r.WithdrawnAt.Sub(startOf(m)) > protocol.RecentlyDown
-			isNewer := hadIt || (wasListed && t.List.At.After(startOf(m)))
+			hadIt := r.Since.After(m.StartedAt()) || r.WithdrawnAt.Sub(m.StartedAt()) > protocol.RecentlyDown
+			isNewer := hadIt || (wasListed && t.List.At.After(m.StartedAt()))
 			i.isWithdrawn = r.Withdrawn && isNewer && !isSample
 			i.isDropped = i.isWithdrawn
 			t.NeedsNewerList = t.NeedsNewerList || (r.Withdrawn && wasListed && !isNewer && !m.TakesPart())
@@ -50,7 +50,7 @@ func (t *Table) noteWithdrawn(now time.Time) {
 		// This node has started too late to see the entry, or has long forgotten it. So the member's own word counts.
 		// If the member is younger, this node's list may only be older than the member's.
 		hadTime := t.isOlder(m) || now.Sub(m.Since) >= protocol.RecentlyDown ||
-			(m.Status == protocol.StatusLeft && now.Sub(startOf(m)) >= protocol.RecentlyDown)
+			(m.Status == protocol.StatusLeft && now.Sub(m.StartedAt()) >= protocol.RecentlyDown)
 		i.isDropped = wasListed && isReliable && hadTime && t.List.IsWhole
 		isCovered := (m.Status == protocol.StatusDown && hasAll) || (i.condition().Leaves && t.List.IsWhole && t.ListIsRoll())
 		mayBeWithdrawn := wasListed && isReliable && hadTime && isCovered

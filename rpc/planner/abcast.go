@@ -131,7 +131,7 @@ func (t *step) isPassedNow(selected *instances.Instance) bool {
 }
 
 // wasOvertaken reports whether the new sidecar of an instance may have got a later abcast before this node learned of
-// it. That is only ruled out if the sidecar has started after that abcast, by a clock that is not visibly ahead.
+// it. That is only ruled out if the sidecar has started after that abcast.
 func (l *look) wasOvertaken(selected *instances.Instance) bool {
 	later, isPassed := l.call.plan.passed[selected]
 	i := l.Table.Current(selected)
@@ -140,10 +140,16 @@ func (l *look) wasOvertaken(selected *instances.Instance) bool {
 	}
 	return slices.ContainsFunc(l.Table.Processes(i.Name), func(m *protocol.Member) bool {
 		// One that has come and gone between two looks counts too.
-		isNewer := later.was.Member == nil || m.Entry.Started > later.was.Member.Entry.Started
-		started := time.UnixMilli(int64(m.Entry.Started))
-		return (m == i.Member || isNewer) && (!started.After(later.at) || started.After(m.Since))
+		isNewer := later.was.Member == nil || protocol.CompareStarts(m, later.was.Member) > 0
+		return (m == i.Member || isNewer) && !hasStartedAfter(m, later.at)
 	})
+}
+
+// hasStartedAfter reports whether a sidecar has started after some time. That is unknown if a sidecar of the previous
+// release has passed it on without an age, and its clock is visibly ahead.
+func hasStartedAfter(m *protocol.Member, at time.Time) bool {
+	isUnknown := m.Began.IsZero() && time.UnixMilli(int64(m.Entry.Started)).After(m.Since)
+	return !isUnknown && m.StartedAt().After(at)
 }
 
 // giveUp settles an instance that was overtaken, as a call that does not wait would have.

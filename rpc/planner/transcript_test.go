@@ -77,7 +77,7 @@ func describeJudgment(j Judgment) string {
 
 // describeEnd describes the summary. "caught up" means that a call that began on a lone node has reached all others.
 func (d *driver) describeEnd(c *story) (r remarks) {
-	leftOut := c.LeftOut(d.situation().Now, func() *instances.Table { return d.situation().Table }).Names()
+	leftOut := d.leftOut(c).Names()
 	r.addIf(c.Targets != len(c.results), "targets: %d", c.Targets)
 	r.addIf(leftOut != nil, "left out: %s", strings.Join(leftOut, " "))
 	r.addIf(c.Incomplete != "", "incomplete: %s", c.Incomplete)

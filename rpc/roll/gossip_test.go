@@ -127,3 +127,20 @@ func TestANodeAsksForTheEndsAgainOnlyAfterAFailure(t *testing.T) {
 		t.Errorf("got %v, want a request for the ends", again)
 	}
 }
+
+func TestALineKeepsItsAgeBetweenNodesWhoseClocksDiffer(t *testing.T) {
+	for _, ahead := range []time.Duration{-48 * time.Hour, 48 * time.Hour} {
+		w := newWorld(t)
+		x, there := w.sidecar("x", "m"), w.now.Add(ahead)
+		line := lineOf(x, x, false)
+		line.Began, line.Since = there.Add(-time.Hour), there.Add(-time.Minute)
+		a := w.start("a")
+
+		a.Receive(w.now, a.roster, Message{Lines: []Line{line}, At: there})
+
+		got := a.Roll().Recalled[0]
+		if w.now.Sub(got.StartedAt()) != time.Hour || w.now.Sub(got.Since) != time.Minute {
+			t.Errorf("from a clock %v ahead, x has started at %v and is away since %v", ahead, got.StartedAt(), got.Since)
+		}
+	}
+}

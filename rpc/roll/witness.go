@@ -43,7 +43,7 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 		case now.Sub(at) < restart.Notice:
 			w.IsDue = true
 		case w.Newest == nil,
-			cmp.Or(at.Compare(w.LearnedAt), cmp.Compare(m.Entry.Started, w.Newest.Entry.Started)) > 0:
+			cmp.Or(at.Compare(w.LearnedAt), protocol.CompareStarts(m, w.Newest)) > 0:
 			w.Newest, w.LearnedAt = m, at
 		}
 	}
@@ -58,7 +58,7 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 		}
 		// This node's list has not had it since its start, so a node that takes it for dropped is wrong.
 		isDisputed := k.isList && l.recalled != nil && l.last != nil && !l.IsListed &&
-			time.UnixMilli(int64(l.last.Entry.Started)).After(k.started)
+			l.last.StartedAt().After(k.started)
 		// A sidecar can also join and stop while a caller is cut off.
 		isAbsent := l.recalled != nil && !k.leavesToList(&l.Line) && (l.matters || l.last != nil)
 		if (isDisputed || isAbsent) && !l.isSelf(roster) {
@@ -67,7 +67,7 @@ func (k *Keeper) Witness(now time.Time, table *instances.Table) (w Witness) {
 	}
 	// A reply has room for one. A caller that has stalled is absent too, and must not hide the one that it has missed.
 	slices.SortFunc(w.absent, func(a, b *protocol.Member) int {
-		return cmp.Or(cmp.Compare(b.Entry.Started, a.Entry.Started), cmp.Compare(a.Entry.Name, b.Entry.Name))
+		return cmp.Or(protocol.CompareStarts(b, a), cmp.Compare(a.Entry.Name, b.Entry.Name))
 	})
 	return w
 }
@@ -82,7 +82,7 @@ func (k *Keeper) countsWithoutLine(now time.Time, table *instances.Table, m *pro
 		return false
 	}
 	// A list can have dropped an older one before this node's start.
-	isYounger := time.UnixMilli(int64(m.Entry.Started)).After(k.started)
+	isYounger := m.StartedAt().After(k.started)
 	return isYounger && table.Named(m.Entry.Name).Record == nil && table.MayServe(now, m.Entry.Name)
 }
 

@@ -41,6 +41,7 @@ type record struct {
 	why    string    // the reason of the status, for people
 	heard  time.Time // when this node last received a message directly from the member
 
+	began      time.Time     // when the process started; zero: no node has stated its age
 	earlier    time.Duration // for how long the member had been down or left when this node first heard of it
 	readmitted time.Time     // when this node learned that the member has returned after a tombstone; zero: never
 
@@ -85,9 +86,12 @@ func (r *record) export() protocol.Record {
 // statusAge returns for how long the member has had its status, also before this node knew it.
 func (r *record) statusAge(now time.Time) time.Duration { return now.Sub(r.since) + r.earlier }
 
-// exportAt is like export, and adds for how long the member has been down or left.
+// exportAt is like export, and adds the age of the member and for how long it has been down or left.
 func (r *record) exportAt(now time.Time) protocol.Record {
 	rec := r.export()
+	if !r.began.IsZero() {
+		rec.Age = max(1, now.Sub(r.began))
+	}
 	if !r.isLiving() {
 		rec.EndedFor = max(1, r.statusAge(now))
 	}
