@@ -151,7 +151,7 @@ func (w *cluster) instances() *instances.Table {
 	if w.table == nil {
 		seen := w.roster()
 		seen.Members = slices.DeleteFunc(seen.Members, func(m *protocol.Member) bool { return w.byID(m.Entry.ID).isUnseen })
-		w.table = instances.Compare(w.now, seen, new(w.list), roll.New(w.now, "", w.noted).Roll())
+		w.table = instances.Compare(w.now, seen, new(w.list), roll.New(w.now, w.noted).Roll())
 	}
 	return cmp.Or(w.lagging, w.table)
 }

@@ -121,6 +121,22 @@ func TestASidecarDoesNotTakeAnotherOneInItsFolderForItsPredecessor(t *testing.T)
 	})
 }
 
+func TestANewNodeWithACopyOfTheFolderOfAnAbsentOneDoesNotRetireIt(t *testing.T) {
+	inCluster(t, withSeed(2, new(string)), func(t *testing.T, w world) {
+		w.Sleep(spread)
+		w.crashAll(w.Node(1))
+		added := w.Add()
+		check(t, os.CopyFS(filepath.Dir(rollFileOf(added)), os.DirFS(filepath.Dir(rollFileOf(w.Node(2))))))
+		check(t, os.Link(w.Node(2).Socket()+".served", added.Socket()+".served"))
+
+		added.Start()
+		w.Sleep(10 * time.Second)
+
+		w.expectOutcome(w.Node(1), "unknown", "without node-2")
+		w.expectOutcome(added, "unknown", "without node-2")
+	})
+}
+
 func TestADamagedRollIsReportedAndReplaced(t *testing.T) {
 	inCluster(t, withSeed(2, new(string)), func(t *testing.T, w world) {
 		n := w.Node(2)
