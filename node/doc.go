@@ -20,7 +20,8 @@
 //	contacts.go                               whether static contacts are expected, and which ones are retired
 //
 //	recover*.go, repeat.go, report.go         drive package recovery
-//	missed.go, served.go, roll.go             files for the next process
+//	missed.go, served.go                      files for the next process
+//	roll.go, roll_file.go                     the same for the roll
 //	fingerprint.go                            which environment has written a file
 //
 //	admin.go, views.go, evidence.go           the admin API

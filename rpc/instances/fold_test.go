@@ -42,7 +42,7 @@ func TestAMemberHasArrivedByTheLocalClockUnlessThatIsTooLate(t *testing.T) {
 		"it ran before this node":            {2 * s, 3 * s, s, 3 * s},
 		"the same, but the clocks are ahead": {-2 * s, -s, s, s},
 	} {
-		self, m := aged(c.ownAge, alive(1, "a")), aged(c.age, since(c.seen, alive(2, "b")))
+		self, m := joined(c.ownAge, alive(1, "a")), aged(c.age, since(c.seen, alive(2, "b")))
 		table := Compare(now, &protocol.Roster{Self: self.Entry.ID, Members: members{self, m}}, &List{}, NoRoll)
 		expect(t, situation, now.Sub(table.arrivalOf(m)), c.want)
 	}

@@ -113,6 +113,8 @@ func (w *cluster) publish(p *process) {
 func (w *cluster) setStatus(p *process, status protocol.Status) {
 	w.change(p, func(m *protocol.Member) {
 		m.Status = status
+		m.Entry = new(*m.Entry)
+		m.Entry.Left = status == protocol.StatusLeft
 		m.Since = w.now
 	})
 }

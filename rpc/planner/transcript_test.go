@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/starlingmesh/starling/overlay/protocol"
-	"github.com/starlingmesh/starling/rpc/instances"
 )
 
 // This file puts the planner's decisions into the words of the scripts.
@@ -77,7 +77,10 @@ func describeJudgment(j Judgment) string {
 
 // describeEnd describes the summary. "caught up" means that a call that began on a lone node has reached all others.
 func (d *driver) describeEnd(c *story) (r remarks) {
-	leftOut := d.leftOut(c).Names()
+	var leftOut []string
+	if s := d.situation(); c.Table != nil {
+		leftOut = c.Audit(s.Now, s.Table, time.Time{}).LeftOut.Names()
+	}
 	r.addIf(c.Targets != len(c.results), "targets: %d", c.Targets)
 	r.addIf(leftOut != nil, "left out: %s", strings.Join(leftOut, " "))
 	r.addIf(c.Incomplete != "", "incomplete: %s", c.Incomplete)

@@ -1,6 +1,8 @@
 package scenarios
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,8 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/starlingmesh/starling/internal/testing/quick"
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/overlay/keys"
+	"github.com/starlingmesh/starling/overlay/peer"
+	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/client"
+	"github.com/starlingmesh/starling/rpc/roll"
 )
 
 // withSeed returns nodes whose only seed is node-1, and which have state folders.
@@ -125,7 +132,7 @@ func TestANewNodeWithACopyOfTheFolderOfAnAbsentOneDoesNotRetireIt(t *testing.T) 
 	inCluster(t, withSeed(2, new(string)), func(t *testing.T, w world) {
 		w.Sleep(spread)
 		w.crashAll(w.Node(1))
-		added := w.Add()
+		added := w.Add("added")
 		check(t, os.CopyFS(filepath.Dir(rollFileOf(added)), os.DirFS(filepath.Dir(rollFileOf(w.Node(2))))))
 		check(t, os.Link(w.Node(2).Socket()+".served", added.Socket()+".served"))
 
@@ -134,6 +141,55 @@ func TestANewNodeWithACopyOfTheFolderOfAnAbsentOneDoesNotRetireIt(t *testing.T) 
 
 		w.expectOutcome(w.Node(1), "unknown", "without node-2")
 		w.expectOutcome(added, "unknown", "without node-2")
+	})
+}
+
+func TestAFullRollReachesANewNodeWhateverTheLengthOfItsNames(t *testing.T) {
+	quick.SkipHeavy(t)
+	inCluster(t, withSeed(1, new(string)), func(t *testing.T, w world) {
+		first := w.Node(1)
+		first.Stop()
+		var file map[string]any
+		text, err := os.ReadFile(rollFileOf(first))
+		check(t, errors.Join(err, json.Unmarshal(text, &file)))
+		ends := make([]roll.Line, roll.LinesMax)
+		for n := range ends {
+			name := fmt.Sprintf("%0*d", protocol.MaxName, n)
+			ends[n] = roll.Line{ID: peer.ID{1}, Name: name, Started: 1, Since: time.Now(), HasEnded: true}
+		}
+		file["lines"] = ends
+		text, err = json.Marshal(file)
+		check(t, errors.Join(err, os.WriteFile(rollFileOf(first), text, 0o600)))
+		first.Start()
+		w.Sleep(time.Minute + time.Second)
+
+		added := w.Add("added")
+		added.Start()
+		w.Sleep(10 * time.Second)
+
+		added.Kill()
+		text, err = os.ReadFile(rollFileOf(added))
+		check(t, err)
+		changes, _ := os.ReadFile(rollFileOf(added) + ".changes")
+		if got := strings.Count(string(text)+string(changes), `"ended":true`); got != roll.LinesMax {
+			t.Errorf("the new node has %d ends, want %d", got, roll.LinesMax)
+		}
+	})
+}
+
+func TestASidecarThatRestartsBehindAFirewallDoesNotReportItsPeersAsStopped(t *testing.T) {
+	const contacts = "discovery: {sources: [{kind: static, contacts: [10.0.0.1, 10.0.0.2]}]}"
+	inCluster(t, nodetest.Options{Nodes: 2, Config: contacts}, func(t *testing.T, w world) {
+		w.Sleep(spread)
+		w.Node(2).Stop()
+		w.Partition(w.Node(2))
+
+		w.Node(2).Start()
+		w.Sleep(2 * time.Minute)
+
+		if v := w.Node(2).Multicall().Verdicts[0]; v.Verdict != client.Unreachable || strings.Contains(v.Reason, "stopped") {
+			t.Errorf("node-1, which runs, has the result %+v", v)
+		}
 	})
 }
 

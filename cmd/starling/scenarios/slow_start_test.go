@@ -79,6 +79,25 @@ func TestACallWaitsForTheFirstWorkerOfAPortThatHasJustOpened(t *testing.T) {
 	})
 }
 
+func TestACallThatWaitsForASidecarExcusesItsSlowStartAsSoonAsItHasJoined(t *testing.T) {
+	withPortAndList(t, true, func(t *testing.T, w world, slow *nodetest.Node) {
+		loadReloader().start(w, w.Node(1), client.HandlerOptions{})
+		slow.Stop()
+		w.Sleep(2 * time.Minute)
+		var call sync.WaitGroup
+		call.Go(func() {
+			if took := w.wantRun("multicall reload --timeout 20s", true, "(starting, does not count)"); took > 5*time.Second {
+				t.Errorf("the reload took %v", took)
+			}
+		})
+		w.Sleep(time.Second)
+
+		slow.Start()
+
+		call.Wait()
+	})
+}
+
 func TestAFailedRecoveryDoesNotFailTheStart(t *testing.T) {
 	whileStarting(t, client.HandlerOptions{}, func(t *testing.T, w world, slow *reloader) {
 		w.wantRun("multicall reload", true)

@@ -44,13 +44,13 @@ var evidence = []wrongEvidence{
 	},
 	{
 		"name", "a successor by name ends an instance without being asked", "rpc/instances/judge.go",
-		"next.Member.Entry.ID != f.Node && !f.Node.IsZero()", "false",
+		"id != f.Node && !f.Node.IsZero()", "false",
 		"static agent 3 1 0s often: cut 0 500ms, side-stop 1 100ms, side-start 1 500ms, heal 0 6s",
 	},
 	{
 		"address", "a new sidecar at another address is a successor", "rpc/instances/absent.go",
 		"next := t.holders().SuccessorOf(m)",
-		"next := slices.MaxFunc(t.members, func(a, b *protocol.Member) int { return startOf(a).Compare(startOf(b)) })",
+		"next := slices.MaxFunc(t.members, protocol.CompareStarts)",
 		"seeds agent 3 1 0s often: side-stop 2 6s, add new 15s",
 	},
 	{
