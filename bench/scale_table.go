@@ -124,13 +124,11 @@ func (r *scaleRun) Only(systems ...string) *scaleRun {
 	return &scaleRun{Setting: r.Setting, Rows: slices.DeleteFunc(slices.Clone(r.Rows), isOther)}
 }
 
-// Headline returns the cells of a quantity for Starling, Serf, NATS and Erlang with 100 nodes, and the ratio to NATS.
+// Headline returns the cells of a quantity for Starling, Serf, NATS and Erlang with 100 nodes, and two ratios.
 func (r *scaleRun) Headline(key string) string {
-	var cells []string
-	for _, s := range []*system{starling, serf, nats, erlang} {
-		cells = append(cells, r.Of(key, s.name, 100))
-	}
-	return strings.Join(append(cells, quotient(r.value(key, starling.name, 100), r.value(key, nats.name, 100))), " | ")
+	of := func(s *system) string { return r.Of(key, s.name, 100) }
+	to := func(s *system) string { return quotient(r.value(key, starling.name, 100), r.value(key, s.name, 100)) }
+	return strings.Join([]string{of(starling), of(serf), to(serf), of(nats), of(erlang), to(nats)}, " | ")
 }
 
 // value returns one figure as it was measured, or 0.
