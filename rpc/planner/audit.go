@@ -95,6 +95,25 @@ func (c *Call) enter(r *Result, j Judgment) {
 	}
 }
 
+// enterSelection takes the member list from which the overlay has selected, which can be a moment ahead of the table.
+// A living sidecar that has just given up the method or the group of the selector gets no result, and needs none.
+func (c *Call) enterSelection(roster *protocol.Roster) {
+	if roster == c.Table.Roster {
+		return
+	}
+	c.heard.isOutdated = true
+	matches := c.Selector.Matcher()
+	for _, was := range c.Table.Targets.Members {
+		m := roster.Get(was.Entry.ID)
+		if m == nil || !m.TakesPart() {
+			continue
+		}
+		if matches(was.Entry) && !matches(m.Entry) {
+			c.ledger.Counted = append(c.ledger.Counted, m.Entry.Name)
+		}
+	}
+}
+
 // Audit compares the results of a call with the newest table. resumedAt is the end of this node's last stall. The call
 // must have a Table.
 func (c *Call) Audit(now time.Time, table *instances.Table, resumedAt time.Time) Audit {
