@@ -45,3 +45,23 @@ func expectsTheInstancesOfTheRoll(t *testing.T, s sample) {
 	wantPart(t, "the next file", next, `"since":"2027-01-08T18:18:28.221759652Z","ended":true,"forgotten":true}`)
 	wantPart(t, "the next file", next, `"since":"2027-01-08T18:18:28.65625667Z","left":true}`)
 }
+
+// The first file has the nodes 1 to 4. In the second, node-2 has ended, and node-5 was added.
+func expectsTheChangesOfTheRoll(t *testing.T, s sample) {
+	c := newClusterWithKey(t)
+	n := c.Node(1)
+	s.copyTo(n, "roll")
+	s.copyTo(n, "roll.changes")
+	n.Start()
+	n.Connect(client.Options{}).Serve("purge", nodetest.Echo)
+	c.Sleep(restart.Arrival + time.Second)
+
+	results, err := n.Client().Multicall(t.Context(), "purge", client.Payload{})
+	check(t, err)
+	if got, want := strings.Join(results.LeftOut, " "), "node-3 node-4 node-5"; got != want {
+		t.Errorf("a call leaves out %q, want %q", got, want)
+	}
+
+	n.Stop()
+	wantPart(t, "the next file", readRoll(t, n), `"began":"2027-01-10T11:18:18.112801466Z"`)
+}

@@ -40,6 +40,7 @@ var tests = map[string]func(*testing.T, sample){
 	"members-forced":    needsNoSeeds,
 
 	"roll":                 expectsTheInstancesOfTheRoll,
+	"roll-changes":         expectsTheChangesOfTheRoll,
 	"state-appended":       hasTheAppendedChanges(0, "entries", "flags", `counter visits/all "42"`),
 	"state-appended-group": hasTheAppendedChanges(30*24*time.Hour, "entries@shop", "flags@shop"),
 	"state-restored":       suggestsNoRestore,
@@ -66,7 +67,9 @@ func TestTheSamplesTheirTestsAndTheTableAgree(t *testing.T) {
 	check(t, err)
 	var samples []string // a second file in a directory would repeat its name, and could go untested
 	for _, file := range files {
-		samples = append(samples, filepath.Base(filepath.Dir(file)))
+		if file != "testdata/roll-changes/roll.changes" { // it has no meaning without the first file
+			samples = append(samples, filepath.Base(filepath.Dir(file)))
+		}
 	}
 	slices.Sort(samples)
 	if got := slices.Sorted(maps.Keys(tests)); !slices.Equal(got, samples) {
@@ -91,7 +94,7 @@ func readTimes(t *testing.T) map[string]time.Time {
 	return times
 }
 
-// A sample is a directory in testdata, with one file.
+// A sample is a directory in testdata, with one file, or the two of the roll.
 type sample struct {
 	t    *testing.T
 	name string
@@ -108,7 +111,7 @@ func (s sample) read(file string) string {
 func (s sample) copyTo(n *nodetest.Node, file string) {
 	s.t.Helper()
 	name := file
-	if !strings.Contains(file, "entries") && file != "roll" {
+	if !strings.Contains(file, "entries") && !strings.HasPrefix(file, "roll") {
 		name = filepath.Base(n.Socket()) + "." + file // see nodetest.Node.MembersFile
 	}
 	n.WriteFile(name, s.read(file))
