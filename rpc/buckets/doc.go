@@ -62,7 +62,7 @@
 // So a sidecar never replaces a file that it has not read. At its start, and whenever another process has changed the
 // file, it merges it, or else sets it aside under another name. That happens to a file that is damaged, too large for
 // the memory, too old, or from another cluster or environment. Each start looks at those files again, so clusters can
-// take turns in a folder. `starling state restore` reads any of them that is not damaged.
+// take turns in a folder. `starling state restore` reads any of them, or its intact blocks.
 //
 // # Old files
 //

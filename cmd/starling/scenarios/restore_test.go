@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,31 @@ import (
 	"github.com/starlingmesh/starling/node/nodetest"
 	"github.com/starlingmesh/starling/rpc/buckets"
 )
+
+func TestAForcedRestoreTakesTheIntactBlocksOfADamagedFile(t *testing.T) {
+	inCluster(t, nodetest.Options{Nodes: 1, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
+		return fmt.Sprintf("state: {folder: %q}", stateFolder(n))
+	}}, func(t *testing.T, w world) {
+		n, backup := w.Node(1), filepath.Join(t.TempDir(), "backup")
+		keys := []string{"first", "middle", "last"}
+		for _, key := range keys {
+			w.must(n, "state put flags "+key+" value-of-"+key)
+			w.Sleep(time.Minute)
+		}
+		data, err := os.ReadFile(filepath.Join(stateFolder(n), "entries"))
+		check(t, err)
+		check(t, os.WriteFile(backup, bytes.Replace(data, []byte("of-middle"), []byte("of-muddle"), 1), 0o600))
+		for _, key := range keys {
+			w.must(n, "state delete flags "+key)
+		}
+
+		w.awaitOutput(n, 0, "state restore "+backup, 1, "the file is damaged; add --force")
+		w.awaitOutput(n, 0, "state restore --force "+backup, 1,
+			"restored 2 of 2", "skipped the damaged bytes", "deleted keys can return")
+
+		wantWords(t, "the entries", w.must(n, "state list flags"), "value-of-first", "value-of-last")
+	})
+}
 
 func TestARestoreMergesCountsAndWritesAllSiblingsOrNamesTheKey(t *testing.T) {
 	inCluster(t, nodetest.Options{Nodes: 2, NoApps: true, ConfigOf: func(n *nodetest.Node) string {
