@@ -79,12 +79,12 @@ func (c *call) noteLeftOut(leftOut instances.LeftOut) {
 	c.snapshot.Incomplete = problem
 }
 
-// LeftOut returns the instances that a call without options would leave out, and what a user can do about them.
-func (s *Service) LeftOut() (names []string, problem string) {
+// LeftOut returns all instances that a call without options would leave out, and what a user can do about them.
+func (s *Service) LeftOut() (names []string, fact, remedy string) {
 	leftOut := s.Instances().LeftOut(time.Now(), &instances.Selector{Draining: true})
 	if len(leftOut.Instances) == 0 {
-		return nil, ""
+		return nil, "", ""
 	}
-	leftOut.Addressless = nil
-	return leftOut.Names(), leftOut.Problem(s.cfg.instanceList(), !s.Members.HasMajority())
+	fact, remedy = leftOut.Explain(s.cfg.instanceList(), !s.Members.HasMajority())
+	return leftOut.Instances, fact, remedy
 }

@@ -23,7 +23,7 @@ func doubtFindings(doubts []rpc.Doubt) (findings []Finding) {
 		doubts = slices.DeleteFunc(slices.Clone(doubts), hasSameCause)
 		findings = append(findings, Finding{
 			Name: CheckInstances, What: "caches get the invalidations of each instance", Nodes: first.Instances,
-			Saw: first.Problem,
+			Cause: CauseDoubt, Saw: first.Problem,
 			Fix: fmt.Sprintf("until then, entries of %s live only %v, and are loaded more often",
 				human.ShortList(names), api.CacheBound),
 		})

@@ -4,14 +4,16 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/starlingmesh/starling/overlay"
 )
 
 // Stranger is a node whose connections this node has rejected.
 type Stranger struct {
-	Host       string
-	Means, Fix string // the reason, and what to do if it should be a member
-	Count      uint64
-	Last       time.Time
+	Host  string
+	Cause overlay.Cause
+	Count uint64
+	Last  time.Time
 }
 
 // strangerFor is how long a rejected node is shown.
@@ -23,8 +25,9 @@ func (f Facts) strangers() (notes []Finding) {
 	for _, s := range latest[:min(len(latest), shown)] {
 		if ago := f.Now.Sub(s.Last); ago < strangerFor {
 			notes = append(notes, Finding{
-				OK: true, What: "other nodes are accepted", Saw: fmt.Sprintf("%s was rejected %s ago (attempts: %d): %s", s.Host, span(ago), s.Count, s.Means),
-				Fix: "if this node should be a member: " + s.Fix + "; otherwise ignore this",
+				OK: true, What: "other nodes are accepted", Cause: string(s.Cause),
+				Saw: fmt.Sprintf("%s was rejected %s ago (attempts: %d): %s", s.Host, span(ago), s.Count, s.Cause.Text()),
+				Fix: "if this node should be a member: " + s.Cause.Remedy() + "; otherwise ignore this",
 			})
 		}
 	}

@@ -69,7 +69,7 @@ func TestFindings(t *testing.T) {
 		}, "new keys are refused in rate"},
 		{"too many entries", func(f *Facts) { f.StateFull = true }, "entries of other nodes are missing"},
 		{"a rejected node is only noted", func(f *Facts) {
-			f.Strangers = []Stranger{{Host: "10.0.0.9", Means: "x", Fix: "y", Count: 1, Last: now}}
+			f.Strangers = []Stranger{{Host: "10.0.0.9", Cause: "key", Count: 1, Last: now}}
 		}, ""},
 		{"members that went down one after the other", func(f *Facts) { f.Down = []Down{{"node-4", now.Add(-time.Minute)}, {"node-5", now}} }, ""},
 		{"a partition", func(f *Facts) {

@@ -38,6 +38,7 @@ import (
 	"time"
 
 	"github.com/starlingmesh/starling/internal/base/life"
+	"github.com/starlingmesh/starling/overlay"
 )
 
 // AloneAfter is how long a node waits for other nodes, or for their entries, before it becomes ready without them.
@@ -91,15 +92,16 @@ const (
 type Contact struct {
 	Addr    string
 	Outcome Outcome
-	Means   string // description of the outcome
-	Fix     string // what to do about it
-	Ready   bool   // the source reports the node as ready
+	Means   string        // description of the outcome
+	Fix     string        // what to do about it, unless it has a Cause
+	Cause   overlay.Cause // of a failed connection
+	Ready   bool          // the source reports the node as ready
 
 	addrs []string // Addr has only the first one, with its host name
 }
 
 // Problem is a reason why a node has not joined.
-type Problem struct{ Saw, Fix string }
+type Problem struct{ Saw, Fix, Cause string }
 
 // Status is the result of Evaluate.
 type Status struct {
@@ -160,11 +162,11 @@ func (s State) missing() (problems []Problem, wait bool) {
 		}
 		return []Problem{{
 			Saw: fmt.Sprintf("%d nodes reject this node, only %d belong to its cluster; %s: %s", len(rejecting), s.Members, rejecting[0].Addr, rejecting[0].Means),
-			Fix: rejecting[0].Fix,
+			Fix: rejecting[0].fixFor([]string{rejecting[0].Addr}), Cause: string(rejecting[0].Cause),
 		}}, true
 	}
 	if s.NoAddress != "" {
-		return []Problem{{Saw: s.NoAddress, Fix: noAddressFix}}, true
+		return []Problem{{Saw: s.NoAddress, Fix: noAddressFix, Cause: CauseLocal}}, true
 	}
 	if s.Members > 1 {
 		problems = append(problems, Problem{
@@ -197,17 +199,25 @@ const shown = 3
 
 // summarize returns one problem for all contacts with the same description.
 func summarize(contacts []*Contact) (problems []Problem) {
-	at := map[string]int{} // by meaning
-	addrs := map[string][]string{}
+	var firsts []*Contact
+	addrs := map[string][]string{} // by meaning
 	for _, c := range contacts {
-		if _, known := at[c.Means]; !known {
-			at[c.Means] = len(problems)
-			problems = append(problems, Problem{Saw: c.Means, Fix: c.Fix})
+		if addrs[c.Means] == nil {
+			firsts = append(firsts, c)
 		}
 		addrs[c.Means] = append(addrs[c.Means], c.Addr)
 	}
-	for means, i := range at {
-		problems[i].Saw = list(addrs[means]) + ": " + means
+	for _, c := range firsts {
+		alike := addrs[c.Means]
+		problems = append(problems, Problem{Saw: list(alike) + ": " + c.Means, Fix: c.fixFor(alike), Cause: string(c.Cause)})
 	}
 	return problems
+}
+
+// fixFor returns the remedy for the nodes with the outcome of this contact.
+func (c *Contact) fixFor(names []string) string {
+	if c.Cause == "" {
+		return c.Fix
+	}
+	return connectionFix(c.Cause, names)
 }

@@ -68,7 +68,8 @@ func (d *Doctor) addRecent(f *Facts) {
 	f.Saved = Saved{Folder: saver.Folder, Error: saver.Error, IsVolatile: d.IsFolderVolatile}
 	f.Unused = d.Saver.Unused()
 	if f.Saved.Folder != "" { // only Saved.written needs it, and it takes time in a large cluster
-		f.MajorityRisk = d.Calls.Members.Risk()
+		risk := d.Calls.Members.Risk()
+		f.HasUnsavedMembers = risk != nil && risk.GetCause() != CauseSeeds
 	}
 	now := counts{at: f.Now, delays: mesh.Lag.Delays, throttled: throttled(os.DirFS("/")), overdue: overdue.Count}
 	for _, c := range d.Calls.Counters() {

@@ -22,14 +22,14 @@ type Saved struct {
 	IsVolatile bool // the folder lies next to the sockets
 }
 
-// written reports whether the entries are saved. troubles are the problems of other files. The entries are
+// written reports whether the entries are saved. troubled are the paths of files with a problem. The entries are
 // written only after a change, so their last success proves nothing if another file in the folder has one.
-func (s Saved) written(troubles []string) []Finding {
+func (s Saved) written(troubled []string) []Finding {
 	if s.Folder == "" {
 		return []Finding{{Name: CheckSaved, OK: true, What: WhatSavesNothing, Saw: "this node saves nothing"}}
 	}
-	isInFolder := func(trouble string) bool { return strings.Contains(trouble, filepath.Clean(s.Folder)+"/") }
-	if s.Error == "" && slices.ContainsFunc(troubles, isInFolder) {
+	isInFolder := func(path string) bool { return strings.HasPrefix(path, filepath.Clean(s.Folder)+"/") }
+	if s.Error == "" && slices.ContainsFunc(troubled, isInFolder) {
 		return nil
 	}
 	c := Finding{
@@ -43,6 +43,18 @@ func (s Saved) written(troubles []string) []Finding {
 	return []Finding{c}
 }
 
+// troubledFiles returns the paths of the files that other findings report.
+func (f Facts) troubledFiles() []string {
+	paths := slices.Clone(f.SlowFiles)
+	if f.CacheError != "" {
+		paths = append(paths, f.CacheFile)
+	}
+	if f.HasUnsavedMembers {
+		paths = append(paths, filepath.Clean(f.Saved.Folder)+"/")
+	}
+	return paths
+}
+
 // volatile returns a note if the entries are saved in a place that the operator has not chosen to last.
 func (s Saved) volatile() []Finding {
 	if !s.IsVolatile {
@@ -50,8 +62,8 @@ func (s Saved) volatile() []Finding {
 	}
 	return []Finding{{
 		Name: CheckSaved, OK: true, What: "settings and counters survive a restart",
-		Saw: "a reboot can lose the entries that are saved in " + s.Folder,
-		Fix: "to keep them when all machines reboot, set state.folder or the systemd unit's StateDirectory, " +
+		Saw: "a reboot can lose the entries that are saved in " + s.Folder + ", and replacing all containers does",
+		Fix: "to keep them, set state.folder to a volume, or set the systemd unit's StateDirectory, " +
 			"and restart one sidecar at a time",
 	}}
 }

@@ -22,6 +22,9 @@ type Stats struct {
 	Restart  []string `json:"restart,omitempty"`  // the keys of the configuration whose changes need a restart
 	Peers    []string `json:"peers,omitempty"`    // the first digits of the IDs of the nodes that this one is connected to
 
+	// Causes has the name of the check, the cause and the nodes of each of the Problems. Release 0.17.0 sends none.
+	Causes map[string]Finding `json:"causes,omitempty"`
+
 	Draining bool `json:"draining,omitempty"` // the node rejects new calls, unless it is terminating
 	// Terminating means that the node is draining only because its instance was asked to stop.
 	Terminating bool `json:"terminating,omitempty"`

@@ -40,6 +40,8 @@ type NodeSample struct {
 	Severity int      // of the worst problem: Healthy, Notice, Warning or Critical
 
 	Disconnected string `json:"disconnected,omitempty"` // see Stats
+
+	Causes map[string]Finding `json:"-"` // see Stats
 }
 
 // Remarks returns the problems and the note about disconnected applications, for people to read.
@@ -119,8 +121,7 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 	case r == nil:
 		n.fail(Notice, "joined just now")
 	case r.GetVerdict() == "rejected":
-		n.Status = "draining"
-		n.fail(Notice, r.GetReason())
+		n.drains(r.GetReason())
 	case r.GetVerdict() != "replied":
 		n.fail(Critical, fmt.Sprintf("no reply (%s): %s", r.GetVerdict(), r.GetReason()))
 	case json.Unmarshal(r.GetPayload().GetData(), &s) != nil:
@@ -128,13 +129,13 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 	default:
 		n.Replied, n.RoundTrip = true, r.GetElapsedSeconds()
 		n.Version, n.Open, n.Memory, n.Peers = s.Version, s.Open, s.Memory, s.Peers
+		n.Causes = s.Causes
 		if s.Draining && n.Status == "alive" {
-			n.Status = "draining"
 			effect := "rejects new calls"
 			if s.Terminating {
 				effect = "is terminating, and still accepts calls"
 			}
-			n.fail(Notice, effect)
+			n.drains(effect)
 		}
 		n.Disconnected = s.Disconnected
 		for _, p := range s.Problems {
@@ -143,6 +144,15 @@ func (n *NodeSample) read(r *starlingv1.NodeVerdict) (s Stats, ok bool) {
 		return s, true
 	}
 	return s, false
+}
+
+func (n *NodeSample) drains(effect string) {
+	n.Status = "draining"
+	n.fail(Notice, effect)
+	if n.Causes == nil {
+		n.Causes = map[string]Finding{}
+	}
+	n.Causes[effect] = Finding{Cause: CauseDrained}
 }
 
 func (n *NodeSample) fail(severity int, problem string) {

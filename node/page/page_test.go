@@ -211,7 +211,7 @@ func TestMembersThatWentDownAreOneProblem(t *testing.T) {
 			})
 		}
 		got := ""
-		if f := downFinding(members, now); !f.OK {
+		if f := downFinding(members, now, true); !f.OK {
 			got = f.Saw
 		}
 		if got != c.want {

@@ -31,13 +31,16 @@ func ExplainedVerdicts() []VerdictExplanation {
 		{"handler_gone", "The application disconnected after it received the request and before it replied.", "maybe", "Check why the application stopped. Retry only if the handler can safely run twice."},
 		{"timed_out", "The node received the request but did not reply before the deadline.", "no if the request was still in the queue, otherwise maybe", "Use a longer timeout (--timeout), or check why the handler is slow. The stage shows how far the request got."},
 		{"lost", "The node received the request, and then went down or restarted.", "maybe", "Retry only if the handler can safely run twice."},
-		{"down", "The node was down before the call or went down during it.", "no if it was down before the call, otherwise maybe", "Run `starling members --why NAME` to see which nodes reported it."},
+		{
+			"down", "The node was down before the call or went down during it.",
+			"no if it was down before the call, otherwise maybe", "Start the node, or repair its network.",
+		},
 		{"left", "The node left the cluster during the call.", "no if the node confirmed that, otherwise maybe", "Call another node."},
 		{
 			"unreachable",
 			"The node did not acknowledge the request, or the instance is not a member.",
 			"no if nothing was sent, otherwise maybe",
-			"Check the network in both directions. Run `starling ping` and `starling members --why NAME`.",
+			"Check the network in both directions.",
 		},
 		{
 			"abandoned", "The caller canceled the call, or had enough replies.", "no if nothing was sent, otherwise maybe",

@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -15,11 +16,11 @@ import (
 // so the command, the libraries, the gateway, `starling check` and the web UI show the same ones.
 const (
 	remedyUnlist = "start its sidecar, or remove it from the list if it is retired"
-	remedyForget = "if its machine is gone for good, run `starling forget %s`"
 	remedyFleet  = "in a fleet whose machines come and go, set forget_after"
 	remedySelect = "if only some nodes offer the method, select them with --serving or the option serving"
 	remedyStart  = "if it starts slowly, raise the timeout, or set require: serving (--require serving)"
-	remedyPort   = "if it starts slowly, raise the timeout; require: serving needs a closed application.port to excuse it"
+	remedyWait   = "if it starts slowly, raise the timeout"
+	remedyPort   = "if it starts slowly, set application.port, so that require: serving can excuse it"
 	remedyExcuse = "to excuse instances that start or stop, set require: serving (--require serving)"
 	// RemedyDrain is for a sidecar that runs without an application.
 	RemedyDrain = "if it is a one-off job or an idle machine, run `starling drain` there"
@@ -42,16 +43,23 @@ func (t *Table) remedyOf(now time.Time, known facts, f *Failure, r Require) stri
 	isUnlisted := known&(listed|ready) == 0
 
 	add(mayStart && isExcusable, remedyStart)
-	add(mayStart && !isExcusable, remedyPort)
-	add(isExcusable && !mayStart, remedyExcuse)
+	add(mayStart && !isExcusable && r != RequireServing, remedyWait)
+	add(mayStart && r == RequireServing, remedyPort)
+	add(isExcusable && !mayStart && !isDown, remedyExcuse)
 	add(lacksMethod && t.isServed(f.Method), remedySelect)
 	add(isIdle, RemedyDrain)
 	// A list of addresses has to drop it instead. Kubernetes keeps the pod of a DaemonSet as long as its Node exists.
-	add(isDown && isUnlisted, fmt.Sprintf(remedyForget, human.ShellWord(f.After.Name)))
-	add(isDown && isUnlisted && t.List.CouldForget(), remedyFleet)
-	add(isDown && known&listed != 0 && f.After.IsTarget(now), remedyUnlist) // otherwise Absence has named it
+	if isDown && isUnlisted {
+		remedies = append(remedies, RemedyAbsent([]string{f.After.Name}, t.IsCutOff))
+	}
+	if isDown && known&listed != 0 && f.After.IsTarget(now) { // otherwise Absence has named it
+		remedies = append(remedies, f.After.listedRemedy())
+	}
 	return strings.Join(remedies, "; ")
 }
+
+// listedRemedy returns the remedy for a listed instance that is no living member.
+func (i *Instance) listedRemedy() string { return cmp.Or(i.Record.Remedy, remedyUnlist) }
 
 func (t *Table) isServed(method string) bool {
 	serves := func(m *protocol.Member) bool { return slices.Contains(m.Entry.Handlers, method) }
@@ -68,9 +76,28 @@ func (l LeftOut) Problem(list *List, needsForce bool) string {
 	if len(l.Instances) == 0 {
 		return ""
 	}
+	fact, remedy := l.Explain(list, needsForce)
+	return fact + "; " + remedy
+}
+
+// Explain returns the two parts of Problem.
+func (l LeftOut) Explain(list *List, needsForce bool) (fact, remedy string) {
 	shown := l.Instances[:min(len(l.Instances), LeftOutMax)]
+	fact = "no answer from " + strings.Join(shown, " ")
+	if more := len(l.Instances) - len(shown); more > 0 {
+		fact += fmt.Sprintf(" and %d more, which `starling members` lists", more)
+	}
+	remedy = RemedyAbsent(shown, needsForce)
+	if list.CouldForget() && slices.ContainsFunc(shown, func(name string) bool { return !isEntry(name) }) {
+		remedy += "; " + remedyFleet
+	}
+	return fact + " (stopped or cut off)", remedy
+}
+
+// RemedyAbsent returns the remedy for instances of which this node cannot know whether they still run.
+func RemedyAbsent(names []string, needsForce bool) string {
 	var members, entries []string
-	for _, name := range shown {
+	for _, name := range names[:min(len(names), LeftOutMax)] {
 		if isEntry(name) {
 			entries = append(entries, name)
 		} else {
@@ -88,16 +115,8 @@ func (l LeftOut) Problem(list *List, needsForce bool) string {
 	if len(entries) > 0 {
 		retire = append(retire, "remove "+strings.Join(entries, " ")+" from the list")
 	}
-	names := strings.Join(shown, " ")
-	if more := len(l.Instances) - len(shown); more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
-	}
-	problem := "no sidecar answers for " + names + "; if the application still runs, start its sidecar; " +
-		"if it is retired, " + strings.Join(retire, " and ")
-	if len(members) > 0 && list.CouldForget() {
-		problem += "; " + remedyFleet
-	}
-	return problem
+	return "if it should run, start its sidecar or repair its network; if it is gone for good, " +
+		strings.Join(retire, " and ")
 }
 
 // isEntry reports whether a name is an entry of a list, which unlike a member is named with its port.

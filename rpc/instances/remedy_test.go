@@ -14,13 +14,13 @@ func TestAFailureNamesTheRemedyThatFits(t *testing.T) {
 		return Failure{Verdict: "no_handler", AwayFor: awayFor, Condition: protocol.Condition{App: protocol.AppGone}}
 	}
 	runs := protocol.Condition{App: protocol.AppRuns}
-	const forget = "if its machine is gone for good, run `starling forget a-1`"
+	forget := RemedyAbsent([]string{"a-1"}, false)
 	for _, c := range []struct {
 		instance string
 		failure  Failure
 		want     []string
 	}{
-		{"listed", absent(time.Second), []string{remedyPort, RemedyDrain}},
+		{"listed", absent(time.Second), []string{remedyWait, RemedyDrain}},
 		{"notReady", absent(time.Second), []string{remedyStart, RemedyDrain}},
 		{"listed", absent(time.Hour), []string{RemedyDrain}},
 		{"withdrawn", absent(time.Second), []string{remedyExcuse, RemedyDrain}},
@@ -28,8 +28,8 @@ func TestAFailureNamesTheRemedyThatFits(t *testing.T) {
 		{"listed", Failure{Verdict: "no_handler", Code: "never_served", Condition: runs, Method: "typo"}, nil},
 		{"listed", Failure{Verdict: "timed_out"}, nil},
 		{"listed down", Failure{Verdict: "down"}, []string{remedyUnlist}},
-		{"unlisted down", Failure{Verdict: "down"}, []string{forget, remedyFleet}},
-		{"notReady longDown", Failure{Verdict: "down"}, []string{remedyExcuse, forget}},
+		{"unlisted down", Failure{Verdict: "down"}, []string{forget}},
+		{"notReady longDown", Failure{Verdict: "down"}, []string{forget}},
 	} {
 		f, table := c.failure, tableWith(nil, alive(2, "a-2", "m"))
 		f.Method = cmp.Or(f.Method, "m")
@@ -43,16 +43,37 @@ func TestAFailureNamesTheRemedyThatFits(t *testing.T) {
 	}
 }
 
+func TestAKilledContainerIsNotOfferedAnExcuse(t *testing.T) {
+	f, table := Failure{Verdict: "down", Before: build("withdrawn down")}, tableWith(nil, alive(2, "a-2", "m"))
+	f.After = f.Before
+	table.IsCutOff = true
+
+	got := table.Judge(now, RequireMembers, f, table).Remedy
+
+	expect(t, "the remedy", got, RemedyAbsent([]string{f.After.Name}, true))
+}
+
+func TestOnlyACallThatRequiresServingIsToldOfThePort(t *testing.T) {
+	f, table := Failure{Verdict: "no_handler", AwayFor: time.Second, Before: build("listed")}, tableWith(nil)
+	f.After = f.Before
+	for r, want := range map[Require]bool{RequireMembers: false, RequireAll: false, RequireServing: true} {
+		got := table.Judge(now, r, f, table).Remedy
+		expect(t, got, strings.Contains(got, "application.port"), want)
+	}
+}
+
 func TestTheProblemHasTheRemedyForEachKindOfName(t *testing.T) {
-	const start = "; if the application still runs, start its sidecar; if it is retired, "
+	const start = " (stopped or cut off); if it should run, start its sidecar or repair its network; " +
+		"if it is gone for good, "
 	mixed := LeftOut{Instances: []string{"a b", "c", "d:7827"}, Addressless: []string{"e:7827"}}
 	many := LeftOut{Instances: strings.Split("abcdefghijklmnopqr", "")}
 	shown := "a b c d e f g h i j k l m n o p"
 
 	expect(t, "members and an entry", mixed.Problem(&List{ForgetAfter: time.Minute}, false),
-		"no sidecar answers for a b c d:7827"+start+"run `starling forget 'a b' c` and remove d:7827 from the list")
+		"no answer from a b c d:7827"+start+"run `starling forget 'a b' c` and remove d:7827 from the list")
 	expect(t, "many, without a majority", many.Problem(&List{ForgetAfter: time.Minute}, true),
-		"no sidecar answers for "+shown+" and 2 more"+start+"run `starling forget --force "+shown+"`")
+		"no answer from "+shown+" and 2 more, which `starling members` lists"+start+
+			"run `starling forget --force "+shown+"`")
 	expect(t, "without forget_after", strings.HasSuffix(many.Problem(&List{}, true), remedyFleet), true)
 	expect(t, "only an SRV target", LeftOut{Addressless: mixed.Addressless}.Problem(&List{}, false), "")
 }

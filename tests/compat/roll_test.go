@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -24,7 +25,8 @@ func (s *sidecar) wantMissed(t *testing.T, name string) {
 	if out.code == 0 {
 		t.Fatalf("the call succeeds without %s: %s", name, out.stdout)
 	}
-	check(t, contains(out.stdout+out.stderr, "no sidecar answers for "+name))
+	said := strings.ReplaceAll(out.stdout+out.stderr, "no sidecar answers for", "no answer from") // as 0.17.0 puts it
+	check(t, contains(said, "no answer from "+name))
 }
 
 func (s *sidecar) awaitSuccess(t *testing.T) {

@@ -33,8 +33,8 @@ func TestASidecarThatStopsBeforeItsApplicationMakesCallsUnknownUntilItReturns(t 
 			w.Sleep(pause)
 			w.wantUnknown(caller, "node-3", "start its sidecar", "`starling forget node-3`")
 		}
-		wantWords(t, "the status", w.must(caller, "status"), "no sidecar answers for node-3")
-		if n := strings.Count(caller.Log(), "no sidecar answers for node-3"); n != 1 {
+		wantWords(t, "the status", w.must(caller, "status"), "no answer from node-3")
+		if n := strings.Count(caller.Log(), "no answer from node-3"); n != 1 {
 			t.Errorf("the log names the instance %d times, want once", n)
 		}
 

@@ -75,7 +75,7 @@ func TestANewNameTakesThePlaceOfAKilledSidecarAtItsAddressWithoutAList(t *testin
 		old.App().Kill()
 		old.Kill()
 		w.Sleep(spread)
-		w.wantRun("multicall demo.echo", false, "starling forget node-3", "forget_after")
+		w.wantRun("multicall demo.echo", false, "starling forget node-3")
 
 		w.AddAt("successor", netip.MustParseAddrPort(old.Address()).Addr()).Start()
 		w.Sleep(3 * spread)

@@ -55,7 +55,7 @@ func TestTheRollOutlastsACrashOfAllSidecarsIfOneFolderDoes(t *testing.T) {
 		w.Node(1).Kill()
 		check(t, os.Remove(rollFileOf(w.Node(1))))
 		w.crashAll(w.Node(1), w.Node(2), w.Node(3))
-		w.wantRun("multicall demo.echo", false, "no sidecar answers for node-4", "starling forget node-4")
+		w.wantRun("multicall demo.echo", false, "no answer from node-4", "starling forget node-4")
 
 		wantWords(t, "forget", w.must(w.Node(1), "forget node-4"), "node-4")
 		w.expectOutcome(w.Node(3), "all", "after it was forgotten on another node")

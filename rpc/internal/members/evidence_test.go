@@ -127,7 +127,7 @@ func TestANodeThatCannotSaveItsMembersHasARisk(t *testing.T) {
 	damaged := errors.New("damaged")
 	readOnly := errors.New("read-only")
 	for _, st := range []standing{{saveErr: readOnly}, {readErr: damaged, saveErr: readOnly}} {
-		got := riskOf(census{Alive: 3}, Listing{All: 3}, st)
+		got := riskOf(census{Alive: 3}, Listing{All: 3}, st).GetSaw()
 		if !strings.Contains(got, "cannot save its members (read-only)") {
 			t.Errorf("risk: %q", got)
 		}

@@ -68,7 +68,7 @@ func TestAStoppedSidecarHasARemedy(t *testing.T) {
 
 	w.Node(3).Stop()
 
-	b.shows("#problems strong", "no sidecar answers for node-3")
+	b.shows("#problems strong", "no answer from node-3")
 	b.shows("#problems li p:nth-of-type(2) code", "starling ")
 	b.wantNoBackticks()
 	b.picture("stopped")

@@ -94,7 +94,7 @@ func TestCallsAndListsReportAnAbsentInstanceUntilItIsForgotten(t *testing.T) {
 	b.press(".call", "outcome unknown")
 	b.shows(".results", "node-3")
 	b.shows(".results", "starling forget")
-	b.shows("#topics-missing", "topics are missing from node-3 (no sidecar)")
+	b.shows("#topics-missing", "topics are missing from node-3 (no answer)")
 	b.shows("#topics-text", "The nodes that replied know no topic")
 	b.wantNoBackticks()
 	b.picture("left-out")

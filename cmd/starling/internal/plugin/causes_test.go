@@ -50,11 +50,14 @@ func TestPodsThatAQuotaRefusesGetANote(t *testing.T) {
 func TestALostNodeIsOneFinding(t *testing.T) {
 	c := &cluster{t: t, nodes: map[string]string{"lost": "Unknown"}, outputs: map[string]string{
 		"check": `{"data": [
-			{"what": "every instance is a member", "saw": "cart-1 (serving): down", "fix": "read the log of its sidecar"},
+			{"what": "every instance is a member", "saw": "cart-1 (serving): down", "fix": "read the log of its sidecar",
+				"nodes": ["cart-1"]},
 			{"what": "the node reaches a majority of the members", "fix": "run starling forget --force"},
-			{"what": "every sidecar replies to a ping", "saw": "2 of 4 replied, but not cart-1, cart-2", "fix": "ping"}]}`,
+			{"what": "every sidecar replies to a ping", "saw": "2 of 4 replied, but not cart-1, cart-2", "fix": "ping",
+				"nodes": ["cart-1", "cart-2"]}]}`,
 		"multicall": `{"data": {"verdicts": [
-			{"name": "cart-10", "payload": {"json": {"problems": ["instances: cart-1 (serving): down"]}}}]}}`,
+			{"name": "cart-10", "payload": {"json": {"problems": ["recovery: cart-1 is down"],
+				"causes": {"recovery: cart-1 is down": {"check": "recovery", "nodes": ["cart-1"]}}}}}]}}`,
 		"members": `{"data": {"members": [{"name": "cart-1", "status": "down"}]}}`,
 	}}
 	c.add("cart-1", "lost", notReady)
@@ -67,11 +70,22 @@ func TestALostNodeIsOneFinding(t *testing.T) {
 	c.wantNone(c.wantOutput("check -o json", "every instance is a member", othersPass, "still lists cart-1"), "--force")
 
 	c.outputs["multicall"] = strings.Replace(c.outputs["multicall"], `down"`, `down", "cpu: throttled"`, 1)
-	c.outputs["check"] = strings.Replace(c.outputs["check"], "cart-2", "cart-10", 1)
+	c.outputs["check"] = strings.ReplaceAll(c.outputs["check"], "cart-2", "cart-10")
 	c.wantOutput("check", "cart-10: cpu: throttled", "but not cart-1, cart-10")
 
 	c.pods = c.pods[2:]
 	c.wantOutput("check", "forget --force")
+}
+
+func TestTheHintForADrainNamesThePodThatDrains(t *testing.T) {
+	c := &cluster{t: t, outputs: map[string]string{
+		"multicall": "{}",
+		"check": `{"data": [{"ok": true, "cause": "drained", "nodes": ["cart-2"], "fix": "` +
+			"run `starling drain --undo`" + `"}]}`,
+	}}
+	c.add("cart-1", "a")
+	c.add("cart-2", "a")
+	c.wantOutput("check --pod cart-1", "drain --undo --pod cart-2")
 }
 
 func TestASourceThatFailsInAnotherPodFailsTheCheck(t *testing.T) {
