@@ -66,7 +66,13 @@ func printTopics(w io.Writer, r *starlingv1.ListTopicsResponse) {
 		if topic.GetNodeCount() > most {
 			nodes += fmt.Sprintf(" and %d more", topic.GetNodeCount()-most)
 		}
-		t.Row(topic.GetName(), topic.GetSubscribers(), number(topic.GetPublishedPerSecond()), number(topic.GetReceivedPerSecond()), failures(topic.GetDroppedPerSecond()), nodes)
+		var subscribers any = topic.GetSubscribers()
+		if r.GetIncomplete() != "" {
+			subscribers = fmt.Sprintf("%d or more", subscribers)
+			nodes = strings.TrimSpace(nodes + " (some nodes are missing)")
+		}
+		t.Row(topic.GetName(), subscribers, number(topic.GetPublishedPerSecond()), number(topic.GetReceivedPerSecond()),
+			failures(topic.GetDroppedPerSecond()), nodes)
 	}
 	t.Write(w)
 	topics, subscriptions := human.Count(len(r.GetTopics()), "topic", "topics"), human.Count(r.GetSubscriptions(), "subscription", "subscriptions")
