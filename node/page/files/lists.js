@@ -48,8 +48,10 @@ export function updateTopics({ topics = [], subscriptions = 0, truncated, incomp
   showTopics(topics.map((t) => {
     const nodes = (t.nodes ?? []).slice(0, 3);
     const more = (t.node_count ?? 0) - nodes.length;
-    return [t.name, (t.subscribers ?? 0).toLocaleString('en'), rate(t.published_per_second), rate(t.received_per_second), rate(t.dropped_per_second),
-      `${nodes.join(', ')}${more ? ` and ${more} more` : ''}`];
+    const where = `${nodes.join(', ')}${more ? ` and ${more} more` : ''}`;
+    return [t.name, `${(t.subscribers ?? 0).toLocaleString('en')}${incomplete ? ' or more' : ''}`,
+      rate(t.published_per_second), rate(t.received_per_second), rate(t.dropped_per_second),
+      incomplete ? `${where} (some nodes are missing)`.trim() : where];
   }));
   let text = `${count(topics.length, 'topic')}, ${count(subscriptions, 'subscription')}`;
   if (truncated) {
