@@ -23,10 +23,43 @@ function setAttributes(e, attributes) {
   }
 }
 
+// setChildren is like replaceChildren, but keeps the elements and characters that stay the same, and so a selection.
+export function setChildren(e, ...children) {
+  const nodes = children.filter((c) => c !== '').map((c) => (c instanceof Node ? c : new Text(c)));
+  nodes.forEach((node, i) => {
+    const old = e.childNodes[i];
+    if (!old) {
+      e.append(node);
+    } else if (old instanceof Text && node instanceof Text) {
+      editText(old, node.data);
+    } else if (old.cloneNode().isEqualNode(node.cloneNode())) {
+      setChildren(old, ...node.childNodes);
+    } else {
+      old.replaceWith(node);
+    }
+  });
+  [...e.childNodes].slice(nodes.length).forEach((node) => node.remove());
+}
+
+// editText replaces what is between the beginning and the end that a node has in common with a text.
+function editText(node, text) {
+  const old = node.data;
+  const most = Math.min(old.length, text.length);
+  let start = 0;
+  let end = 0;
+  while (start < most && old[start] === text[start]) {
+    start++;
+  }
+  while (start + end < most && old.at(-1 - end) === text.at(-1 - end)) {
+    end++;
+  }
+  node.replaceData(start, old.length - start - end, text.slice(start, text.length - end));
+}
+
 // setText and setClass do nothing if there is no change, so that the browser does not draw the element again.
 export function setText(e, text) {
   if (e.textContent !== text) {
-    e.textContent = text;
+    setChildren(e, text);
   }
 }
 
@@ -34,7 +67,7 @@ export function setText(e, text) {
 export function setRich(e, text) {
   if (e.rich !== text) {
     e.rich = text;
-    e.replaceChildren(...text.split('`').map((part, i) => (i % 2 ? element('code', {}, part) : part)));
+    setChildren(e, ...text.split('`').map((part, i) => (i % 2 ? element('code', {}, part) : part)));
   }
   return e;
 }
@@ -50,7 +83,6 @@ export function setClass(e, names) {
 export function updateList(parent, items, create, update) {
   parent.listed ??= { elements: new Map(), after: parent.lastElementChild };
   const { elements: known, after } = parent.listed;
-  const focused = document.activeElement;
   const wanted = new Set(items.map(([key]) => key));
   for (const [key, e] of known) {
     if (!wanted.has(key)) {
@@ -68,12 +100,24 @@ export function updateList(parent, items, create, update) {
     update?.(e, item);
     if (e === next) {
       next = next.nextElementSibling;
+    } else if (e.isConnected) {
+      move(e, next);
     } else {
       parent.insertBefore(e, next);
     }
   }
-  if (focused !== document.activeElement && focused?.isConnected) {
-    focused.focus({ preventScroll: true }); // its element was moved
+}
+
+// move puts an element before another one. That ends the focus and the selection in it, so move restores them.
+function move(e, next) {
+  const focused = document.activeElement;
+  const { anchorNode, anchorOffset, focusNode, focusOffset, isCollapsed } = getSelection();
+  next.before(e);
+  if (e.contains(focused)) {
+    focused.focus({ preventScroll: true });
+  }
+  if (!isCollapsed && (e.contains(anchorNode) || e.contains(focusNode))) {
+    getSelection().setBaseAndExtent(anchorNode, anchorOffset, focusNode, focusOffset);
   }
 }
 

@@ -30,6 +30,10 @@ export function updateMembers({ member, stats }, now, changed) {
       row.m.order ??= sortable(row.m.member.name);
     });
     sorted.sort((a, b) => a.rank - b.rank || compare(a.m.order, b.m.order));
+    // A member that restarts keeps only its name, and with it its row. The index separates two that claim one name.
+    for (const [name, same] of Map.groupBy(sorted, (row) => row.m.member.name)) {
+      same.forEach((row, i) => { row.key = `${i} ${name}`; });
+    }
     const count = {};
     sorted.forEach(({ m }) => { count[stateOf(m.member)] = (count[stateOf(m.member)] ?? 0) + 1; });
     setText(find('members-count'), Object.entries(count).map(([status, n]) => `${n.toLocaleString('en')} ${status}`).join(', '));
@@ -43,8 +47,8 @@ export function updateMembers({ member, stats }, now, changed) {
   const matching = words.length ? sorted.filter(({ m }) => words.every((word) => searched(m.member).includes(word))) : sorted;
   const problems = matching.filter((row) => row.rank < 3).length;
   const shown = Math.min(matching.length, Math.max(usual, Math.min(problems, step)) + more);
-  const inUse = new Set([...table.tBodies].filter(isInUse).map((body) => body.m.member.node_id));
-  const rows = matching.map((row) => [row.m.member.node_id, row]).filter(([id], i) => i < shown || inUse.has(id));
+  const inUse = new Set([...table.tBodies].filter(isInUse).map((body) => body.key));
+  const rows = matching.map((row) => [row.key, row]).filter(([key], i) => i < shown || inUse.has(key));
   updateList(table, rows, create, (e, row) => fill(e, row, now));
   setText(find('no-members'), matching.length ? '' : 'No member matches the filter.');
   const hidden = matching.length - rows.length;
@@ -54,12 +58,13 @@ export function updateMembers({ member, stats }, now, changed) {
 
 const searched = (m) => [m.name, stateOf(m), m.zone, m.version, ...(m.addresses ?? [])].join(' ').toLowerCase();
 
-function create() {
+function create({ key }) {
   const cell = (name) => element('td', { role: 'cell', class: name });
   const name = element('button', { type: 'button' });
   const state = element('td', { role: 'cell' }, element('span', {}, element('span', { class: 'mark' }), element('span')));
   const row = element('tr', { role: 'row' }, element('td', { role: 'cell' }, name), state, cell('quiet'), cell('zone'), cell('version'), cell('number'), cell('evidence'));
   const body = element('tbody', { role: 'rowgroup' }, row);
+  body.key = key;
   toggle(name, () => {
     body.append(element('tr', { role: 'row', class: 'detail' }, element('td', { role: 'cell', colspan: 7 }, element('dl'))));
     fillDetails(body);
@@ -131,7 +136,9 @@ function fillDetails(body) {
     Groups: m.member.groups?.join(', '),
     Tags: Object.entries(m.member.tags ?? {}).map((pair) => pair.join('=')).join(', '),
   };
-  list.replaceChildren(...Object.entries(facts).filter(([, text]) => text).flatMap(([name, text]) => [element('dt', {}, name), setRich(element('dd'), text)]));
+  const cells = Object.entries(facts).filter(([, text]) => text)
+    .flatMap(([name, text]) => [[`dt ${name}`, { tag: 'dt', text: name }], [`dd ${name}`, { tag: 'dd', text }]]);
+  updateList(list, cells, ({ tag }) => element(tag), (e, { text }) => setRich(e, text));
 }
 
 // load returns the work of a node: what `starling top` shows.

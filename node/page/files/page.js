@@ -130,12 +130,15 @@ function updateFindings() {
   const calm = asked ? 'good' : ''; // until the members have replied, their problems are unknown
   setClass(find('health'), failed.length ? 'bad' : calm);
   const disconnected = [...facts.stats.values()].filter((stats) => stats.disconnected).length;
-  const working = disconnected
-    ? `The sidecars work, but an application has disconnected on ${count(disconnected, 'node')}`
-    : `The cluster is healthy: ${count(alive + suspect, 'member')}`;
-  const [headline, title] = asked ? [working, 'healthy'] : ['Asking the members', 'asking'];
-  setText(find('headline'), failed.length ? `The cluster has ${count(failed.length, 'problem')}` : headline);
-  document.title = `${failed.length ? count(failed.length, 'problem') : title} · ${cluster}`;
+  const [headline, title] = [ // the first that applies, so that the tab says the same as the page
+    [failed.length, `The cluster has ${count(failed.length, 'problem')}`, count(failed.length, 'problem')],
+    [!asked, 'Asking the members', 'asking'],
+    [disconnected, `The sidecars work, but an application has disconnected on ${count(disconnected, 'node')}`,
+      'application disconnected'],
+    [true, `The cluster is healthy: ${count(alive + suspect, 'member')}`, 'healthy'],
+  ].find(([applies]) => applies).slice(1);
+  setText(find('headline'), headline);
+  document.title = `${title} · ${cluster}`;
   updateList(find('problems'), [...failed, ...notes].map((f, i) => [i, f]), () => element('li', {}, element('strong'), element('p'), element('p'), element('ul')), (e, f) => {
     setClass(e, f.ok ? 'note' : 'bad');
     setRich(e.children[0], f.saw);

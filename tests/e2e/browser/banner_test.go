@@ -2,10 +2,13 @@ package browser
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
+	"github.com/starlingmesh/starling/rpc/client"
 	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
@@ -60,6 +63,30 @@ func TestNoPassedCheckContradictsTheMembers(t *testing.T) {
 	if claims := b.eval(`[...window.claims].join('\n')`); claims != "" {
 		t.Errorf("the banner said:\n%s", claims)
 	}
+}
+
+func TestANoteIsNoProblemAndTheTitleAgreesWithTheHeadline(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 2})
+	// want waits for a headline, and for the title and the color that belong to it.
+	want := func(headline, title, class string) {
+		t.Helper()
+		b.wait(fmt.Sprintf(`document.querySelector('#headline').innerText.includes(%q) &&
+			document.title.startsWith(%q) && document.querySelector('#health').className === %q`, headline, title, class))
+	}
+	want("The cluster is healthy", "healthy", "good")
+
+	job, err := client.Dial(t.Context(), client.Options{Socket: w.Node(2).Socket()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(job.Handle(t.Context(), "job.run", fail), job.Close()); err != nil {
+		t.Fatal(err)
+	}
+	b.shows("#problems .note", "job.run")
+	want("an application has disconnected", "application disconnected", "good")
+
+	mustRun(t, w, w.Node(1), "drain")
+	want("The cluster has 1 problem", "1 problem", "bad")
 }
 
 func TestAStoppedSidecarHasARemedy(t *testing.T) {
