@@ -1,7 +1,9 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/starlingmesh/starling/overlay/peer"
 	"github.com/starlingmesh/starling/overlay/protocol"
+	"github.com/starlingmesh/starling/rpc/api"
+	starlingv1 "github.com/starlingmesh/starling/rpc/starling/v1"
 )
 
 // Observer receives the steps of calls. The service calls its methods while it holds its lock, so they must return fast, and must not
@@ -47,6 +51,7 @@ const (
 	CallEnded                           // all results are known, or the call has failed
 	RequestReceived                     // a request for the applications of this node has arrived
 	RequestEnded                        // its result is on the way to the caller
+	CallRefused                         // the only step of a call that the service has not accepted; see Reason
 )
 
 // Step is a step of a call.
@@ -72,8 +77,8 @@ type Step struct {
 	Targets int           // number of nodes, from CallStarted on
 	Budget  time.Duration // the timeout of a call, or the time until the deadline of a received request
 
-	// Payload, MinReplies and Expect are those of the request in the steps of a call. Expect is at least MinReplies.
-	Payload            []byte
+	// Retry, MinReplies and Expect are those of the request in the steps of a call. Expect is at least MinReplies.
+	Retry              Retry
 	MinReplies, Expect int
 
 	// Node is the target in CallResult. Name is its name, and that of the caller in RequestReceived. It can be empty if the node is no longer
@@ -96,7 +101,15 @@ type Step struct {
 	// Outcome and Problem are those of the Summary in CallEnded, and Incomplete is that of the Snapshot. They are empty if
 	// the caller gets no summary.
 	Outcome, Problem, Incomplete string
-	Dropped                      []string // of the Summary
+	Dropped, LeftOut             []string // of the Summary
+	LeftOutCount                 int      // the same
+	IsCanceled                   bool     // in CallEnded: the caller has not waited for the end
+}
+
+// Retry has the fields of a request that connect the attempts of one call.
+type Retry struct {
+	ID        string // the same in all attempts; empty if the caller makes only one
+	IsPartial bool   // this attempt asks only some nodes of an earlier one
 }
 
 // callKey is the metadata key of the call ID. Applications do not get metadata whose names begin with "starling.".
@@ -146,6 +159,38 @@ func (s *Service) observeLocked(step Step) []protocol.Tag {
 	return s.step.Meta
 }
 
+// observeRefusal passes a request that has not become a call to the observer.
+func (s *Service) observeRefusal(f *starlingv1.StartCall, err error) {
+	step := Step{Reason: "the call was canceled, and nothing was sent"}
+	if refused, ok := errors.AsType[*api.Error](err); ok {
+		step.Reason = refused.Text
+	}
+	switch many := cmp.Or(f.GetMulticall(), f.GetMulticallStream()); {
+	case many != nil:
+		step.Kind, step.Method, step.Retry = kindMulticall, many.GetMethod(), Retry{many.GetRetryId(), many.GetIsRetry()}
+	case f.GetCall() != nil:
+		step.Kind, step.Method, step.Retry.ID = kindCall, f.GetCall().GetMethod(), f.GetCall().GetRetryId()
+	case f.GetCast() != nil:
+		step.Kind, step.Method = kindCast, f.GetCast().GetMethod()
+	case f.GetAbcast() != nil:
+		step.Kind, step.Method = kindAbcast, cmp.Or(f.GetAbcast().GetMethod(), f.GetAbcast().GetTopic())
+	default:
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.observeRefusalLocked(step)
+}
+
+func (s *Service) observeRefusalLocked(step Step) {
+	if s.observedLocked() {
+		s.lastRef++
+		step.Type, step.Ref, step.Caller, step.Start = CallRefused, s.lastRef, s.mesh.Roster().Self, time.Now()
+		step.Method = step.Method[:min(len(step.Method), protocol.MaxName)] // its length can be the cause
+		s.observeLocked(step)
+	}
+}
+
 // LogObserver returns an observer that logs the steps of calls at the level debug. All nodes log the same call ID, and the trace ID of the
 // traceparent if there is one.
 func LogObserver(log *slog.Logger) Observer { return &logger{log, map[protocol.CallID][]any{}} }
@@ -185,6 +230,8 @@ func (l *logger) Observe(s *Step) {
 		log.Debug("result of a call", "node", s.Name, "verdict", s.Verdict, "executed", s.Executed, "elapsed", s.Elapsed, "reason", s.Reason)
 	case CallEnded:
 		log.Debug("call ended", "kind", s.Kind, "elapsed", time.Since(s.Start), "err", s.Reason)
+	case CallRefused:
+		log.Debug("call refused", "kind", s.Kind, "err", s.Reason)
 	case RequestReceived:
 		log.Debug("request received", "caller", s.Name, "budget", s.Budget)
 	case RequestEnded:

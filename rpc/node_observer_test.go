@@ -137,3 +137,27 @@ func TestACallWithoutConfirmationHasAllSteps(t *testing.T) {
 		t.Errorf("ended: %v, want each call once", ended)
 	}
 }
+
+func TestARefusedCallHasOneStep(t *testing.T) {
+	steps := record(t, always(func(*rpc.Step) {}), func(s *rpc.Service) {
+		ctx, nobody := t.Context(), &starlingv1.Selector{Nodes: []string{"nobody"}}
+		_, many := s.Multicall(ctx, &starlingv1.MulticallRequest{Method: "a", Targets: nobody, RetryId: "1"})
+		_, one := s.Call(ctx, &starlingv1.CallRequest{Method: "b", RetryId: "2"})
+		_, cast := s.Cast(ctx, &starlingv1.CastRequest{Method: strings.Repeat("c", 1000)})
+		_, abcast := s.Abcast(ctx, &starlingv1.AbcastRequest{Topic: "d", Confirm: "wrong"})
+		if many == nil || one == nil || cast == nil || abcast == nil {
+			t.Errorf("not all were refused: %v, %v, %v, %v", many, one, cast, abcast)
+		}
+	})
+
+	var got []string
+	for _, s := range steps {
+		if s.Type != rpc.CallRefused || s.Reason == "" || len(s.Method) > protocol.MaxName {
+			t.Errorf("unexpected step %+v", s)
+		}
+		got = append(got, s.Kind+" "+s.Method[:1]+s.Retry.ID)
+	}
+	if want := "multicall a1, call b2, cast c, abcast d"; strings.Join(got, ", ") != want {
+		t.Errorf("the steps are %q, want %s", got, want)
+	}
+}

@@ -2,7 +2,6 @@ package page
 
 import (
 	"encoding/json"
-	"hash/maphash"
 	"maps"
 	"math"
 	"slices"
@@ -48,24 +47,27 @@ type unlisted struct {
 
 // call is a call and its results.
 type call struct {
-	Method    string   `json:"method"`
-	Kind      string   `json:"kind"`
-	ID        string   `json:"id,omitempty"`
-	Broadcast bool     `json:"broadcast,omitempty"` // it has neither targets nor results
-	Trace     string   `json:"trace,omitempty"`     // the trace ID, if there is one
-	Start     int64    `json:"start"`               // in milliseconds since 1970
-	Millis    float64  `json:"ms"`
-	Targets   int      `json:"targets"`
-	Count     int      `json:"count,omitempty"` // the number of messages of a batch
-	Error     string   `json:"error,omitempty"`
-	Outcome   string   `json:"outcome,omitempty"` // empty for a call to one node
-	Problem   string   `json:"problem,omitempty"` // why the outcome is not `all`
-	Failed    bool     `json:"failed,omitempty"`
-	IsEnough  bool     `json:"enough,omitempty"` // it has the replies that min_replies demands
-	Retries   int      `json:"retries,omitempty"`
-	Results   []result `json:"results,omitempty"`
+	Method       string   `json:"method"`
+	Kind         string   `json:"kind"`
+	ID           string   `json:"id,omitempty"`
+	Broadcast    bool     `json:"broadcast,omitempty"` // it has neither targets nor results
+	Trace        string   `json:"trace,omitempty"`     // the trace ID, if there is one
+	Start        int64    `json:"start"`               // in milliseconds since 1970
+	Millis       float64  `json:"ms"`
+	Targets      int      `json:"targets"`
+	Count        int      `json:"count,omitempty"` // the number of messages of a batch
+	Error        string   `json:"error,omitempty"`
+	Outcome      string   `json:"outcome,omitempty"`  // empty for a call to one node
+	Problem      string   `json:"problem,omitempty"`  // why the outcome is not `all`
+	LeftOut      []string `json:"left_out,omitempty"` // the first of the instances without a result
+	LeftOutCount int      `json:"left_out_count,omitempty"`
+	IsCanceled   bool     `json:"canceled,omitempty"`
+	Failed       bool     `json:"failed,omitempty"`
+	IsEnough     bool     `json:"enough,omitempty"` // it has the replies that min_replies demands
+	Retries      int      `json:"retries,omitempty"`
+	Results      []result `json:"results,omitempty"`
 
-	request    request
+	retryID    uint64 // see retryIDOf
 	minReplies int
 	expect     int
 	incomplete string // why instances may have no result
@@ -117,13 +119,11 @@ func (r *Recorder) Observe(s *rpc.Step) {
 	if !r.on.Load() {
 		return
 	}
-	if s.Type == rpc.CallRequested {
-		if !strings.HasPrefix(s.Method, "starling.") { // the page itself pings all members
-			c := newCall(s)
-			r.running[s.Ref] = c
-			r.grow(c, resultSize+len(c.Method))
-		}
-		return
+	isFirst := s.Type == rpc.CallRequested || s.Type == rpc.CallRefused
+	if isFirst && !strings.HasPrefix(s.Method, "starling.") { // the page itself pings all members
+		c := newCall(s)
+		r.running[s.Ref] = c
+		r.grow(c, resultSize+len(c.Method))
 	}
 	c := r.running[s.Ref]
 	if c == nil || s.Ref == 0 {
@@ -145,31 +145,40 @@ func (r *Recorder) Observe(s *rpc.Step) {
 		}
 		c.Results = append(c.Results, one)
 		r.grow(c, resultSize+len(s.Application)+len(s.Reason)+len(s.Code))
-	case rpc.CallEnded:
-		c.end, c.Error = time.Now(), s.Reason
-		c.Millis = millis(c.end.Sub(s.Start))
-		c.Broadcast = c.Kind == "abcast" && c.ID == "" && s.Reason == "" // only CallStarted sets the ID
-		c.Outcome, c.Problem, c.incomplete = s.Outcome, s.Problem, s.Incomplete
-		if earlier := r.takeRetriedBy(c); earlier != nil {
-			c.continueFrom(earlier, s.Dropped)
-		}
-		c.judge()
-		r.grow(c, len(c.Problem))
-		if r.running[s.Ref] != nil { // otherwise it has exceeded the memory limit
-			delete(r.running, s.Ref)
-			r.keep(c)
-		}
+	case rpc.CallEnded, rpc.CallRefused:
+		r.finish(c, s)
 	default:
 	}
 }
 
-// payloadSeed is the seed for request.payload.
-var payloadSeed = maphash.MakeSeed()
+// finish records the last step of a call.
+func (r *Recorder) finish(c *call, s *rpc.Step) {
+	c.end, c.Error, c.IsCanceled = time.Now(), s.Reason, s.IsCanceled
+	if s.Type == rpc.CallRefused {
+		c.Error = "refused: " + s.Reason
+	}
+	c.Millis = millis(c.end.Sub(s.Start))
+	c.Broadcast = c.Kind == "abcast" && c.ID == "" && s.Reason == "" // only CallStarted sets the ID
+	c.Outcome, c.Problem, c.incomplete = s.Outcome, s.Problem, s.Incomplete
+	c.LeftOut, c.LeftOutCount = s.LeftOut, s.LeftOutCount
+	if earlier := r.takeRetriedBy(c); earlier != nil {
+		c.continueFrom(earlier, s)
+	} else if s.Retry.IsPartial { // alone, its results could make a failed call look like a success
+		delete(r.running, s.Ref)
+		r.bytes -= c.bytes
+		return
+	}
+	c.judge()
+	r.grow(c, len(c.Problem)+len(c.Error)+len(c.LeftOut)*resultSize)
+	if r.running[s.Ref] != nil { // otherwise it has exceeded the memory limit
+		delete(r.running, s.Ref)
+		r.keep(c)
+	}
+}
 
 func newCall(s *rpc.Step) *call {
 	return &call{
-		Method: strings.Clone(s.Method), Kind: s.Kind, Count: s.Count, Start: s.Start.UnixMilli(),
-		request:    request{payload: maphash.Bytes(payloadSeed, s.Payload), start: s.Start, timeout: s.Budget},
+		Method: strings.Clone(s.Method), Kind: s.Kind, Count: s.Count, Start: s.Start.UnixMilli(), retryID: retryIDOf(s),
 		minReplies: s.MinReplies, expect: s.Expect, key: "call/" + strconv.FormatUint(s.Ref, 10),
 	}
 }
@@ -197,7 +206,7 @@ func (r *Recorder) keep(c *call) {
 			spent++
 		}
 	}
-	if spent >= budgetCalls {
+	if spent >= budgetCalls && c.Retries == 0 { // a retry has the row of its first attempt
 		r.skip(c)
 		return
 	}

@@ -2,6 +2,7 @@ package page
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -96,7 +97,7 @@ func TestACallWithGoodResultsCanHaveFailed(t *testing.T) {
 		name, verdict, outcome, problem, incomplete, want string
 	}{
 		{"a success", "replied", "all", "", "", ""},
-		{"enough replies", "abandoned", "some", "1 failed", "", ""},
+		{"one is abandoned", "abandoned", "some", "1 failed", "", "1 failed"},
 		{"one is left out", "replied", "unknown", "incomplete: " + leftOut, leftOut, "incomplete: " + leftOut},
 		{"another fails too", "down", "some", "1 failed", leftOut, "1 failed; " + leftOut},
 	} {
@@ -140,52 +141,57 @@ func TestAFailureThatDoesNotCountDoesNotFailACall(t *testing.T) {
 	}
 }
 
-func TestOnlyARetryReplacesAFailedCall(t *testing.T) {
-	const pause = 20 * time.Millisecond
-	type attempt struct {
-		timeout       time.Duration
-		payload, node string
+func TestACallThatItsCallerGaveUpHasFailed(t *testing.T) {
+	r := &Recorder{}
+	r.start()
+
+	r.Observe(&rpc.Step{Type: rpc.CallRequested, Ref: 1})
+	r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Verdict: "replied"})
+	r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1, IsCanceled: true})
+
+	if len(r.ended[1]) != 1 {
+		t.Errorf("the call is among the successes: %+v", r.ended[0])
 	}
+}
+
+func TestOnlyARetryReplacesAFailedCall(t *testing.T) {
+	whole, partial := rpc.Retry{ID: "a"}, rpc.Retry{ID: "a", IsPartial: true}
 	for name, c := range map[string]struct {
-		second   attempt
-		executed string
-		wantRows int
+		first, second rpc.Retry
+		isRefused     bool
+		want          string // of each row: failed, results and retries
 	}{
-		"a retry":              {attempt{5*time.Second - pause, "a", "cart-2"}, "no", 1},
-		"a whole timeout":      {attempt{5 * time.Second, "a", "cart-2"}, "no", 2},
-		"another deadline":     {attempt{time.Second, "a", "cart-2"}, "no", 2},
-		"another payload":      {attempt{5*time.Second - pause, "b", "cart-2"}, "no", 2},
-		"another node":         {attempt{5*time.Second - pause, "a", "cart-1"}, "no", 2},
-		"the handler may have": {attempt{5*time.Second - pause, "a", "cart-2"}, "maybe", 2},
+		"a retry":                  {whole, partial, false, "false 2 1;"},
+		"a retry that is refused":  {whole, partial, true, "true 2 1;"},
+		"a whole attempt":          {whole, whole, false, "false 1 1;"},
+		"calls without retries":    {rpc.Retry{}, rpc.Retry{}, false, "false 1 0;true 2 0;"},
+		"another call":             {whole, rpc.Retry{ID: "b"}, false, "false 1 0;true 2 0;"},
+		"another call is refused":  {whole, rpc.Retry{}, true, "true 2 0;true 0 0;"},
+		"a retry of an unseen one": {rpc.Retry{ID: "b"}, partial, false, "true 2 0;"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &Recorder{}
-			r.start()
-			r.Observe(&rpc.Step{
-				Type: rpc.CallRequested, Ref: 1, Start: time.Now(), Budget: 5 * time.Second, Payload: []byte("a"),
-			})
-			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "cart-1", Verdict: "replied"})
-			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "cart-2", Verdict: "down", Executed: c.executed})
-			r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1, Outcome: "some"})
-			time.Sleep(pause)
+		r := &Recorder{}
+		r.start()
+		r.Observe(&rpc.Step{Type: rpc.CallRequested, Ref: 1, Retry: c.first})
+		r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "cart-1", Verdict: "replied"})
+		r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 1, Name: "cart-2", Verdict: "down", Executed: "no"})
+		r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 1, Outcome: "some"})
 
-			r.Observe(&rpc.Step{
-				Type: rpc.CallRequested, Ref: 2, Start: time.Now(), Budget: c.second.timeout, Payload: []byte(c.second.payload),
-			})
-			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 2, Name: c.second.node, Verdict: "replied"})
-			r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 2, Outcome: "all"})
+		if c.isRefused {
+			r.Observe(&rpc.Step{Type: rpc.CallRefused, Ref: 2, Retry: c.second, Reason: "too many calls"})
+		} else {
+			r.Observe(&rpc.Step{Type: rpc.CallRequested, Ref: 2, Retry: c.second})
+			r.Observe(&rpc.Step{Type: rpc.CallResult, Ref: 2, Name: "cart-2", Verdict: "replied"})
+			r.Observe(&rpc.Step{Type: rpc.CallEnded, Ref: 2, Retry: c.second, Outcome: "all"})
+		}
 
-			rows, bytes := slices.Concat(r.ended[:]...), 0
-			for _, row := range rows {
-				bytes += row.bytes
-			}
-			if len(rows) != c.wantRows || bytes != r.bytes {
-				t.Fatalf("%s: %d rows with %d of %d bytes, want %d rows", name, len(rows), bytes, r.bytes, c.wantRows)
-			}
-			if c.wantRows == 1 && (rows[0].Failed || len(rows[0].Results) != 2 || rows[0].Retries != 1) {
-				t.Errorf("%s: got %+v, want a success on both nodes", name, rows[0])
-			}
-		})
+		got, bytes := "", 0
+		for _, row := range slices.Concat(r.ended[:]...) {
+			got += fmt.Sprint(row.Failed, len(row.Results), row.Retries, ";")
+			bytes += row.bytes
+		}
+		if got != c.want || bytes != r.bytes || len(r.running) > 0 {
+			t.Errorf("%s: the rows are %q with %d of %d bytes, want %q", name, got, bytes, r.bytes, c.want)
+		}
 	}
 }
 

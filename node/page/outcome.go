@@ -16,7 +16,7 @@ func (c *call) judge() {
 	hasFailure := slices.ContainsFunc(c.Results, result.failsCall)
 	c.IsEnough = c.minReplies > 0 && c.repliedNodes() >= c.expect
 	switch {
-	case c.Error != "":
+	case c.Error != "", c.IsCanceled:
 		c.Failed = true
 	case c.IsEnough:
 		c.Failed = false
@@ -32,10 +32,9 @@ func (c *call) judge() {
 	}
 }
 
-// failsCall reports whether a result is a failure that counts. A caller abandons nodes on purpose.
+// failsCall reports whether a result is a failure that counts.
 func (r result) failsCall() bool {
-	isIgnored := r.Excused || r.Extra || r.Verdict == "abandoned"
-	return !isIgnored && !api.Succeeded(r.asVerdict())
+	return !r.Excused && !r.Extra && !api.Succeeded(r.asVerdict())
 }
 
 func (r result) asVerdict() *starlingv1.NodeVerdict {

@@ -1,49 +1,29 @@
 package page
 
 import (
+	"hash/maphash"
 	"slices"
 	"time"
+
+	"github.com/starlingmesh/starling/rpc"
 )
 
-// A caller with the option `retry` sends a new request for each attempt, and merges the results. The user has made one
-// call, so this file merges them in the same way.
-//
-// No field of a request names its earlier attempt. But a retry has the same method and payload, asks only nodes whose
-// handler did not run, and keeps the deadline of the first attempt. So its timeout is shorter by at least the pause
-// before it. An independent call has a whole timeout again.
+// A caller with the option `retry` sends a new request for each attempt, all with one retry_id, and merges the results.
+// The user has made one call, so this file merges them in the same way.
 
-const (
-	// retryPauseMin is below the shortest pause that a library or a command makes before a retry.
-	retryPauseMin = 5 * time.Millisecond
-	// deadlineJitter is how much the deadlines of two attempts can differ, because requests reach the sidecar late.
-	deadlineJitter = time.Second
-)
+var retrySeed = maphash.MakeSeed()
 
-// request describes an attempt.
-type request struct {
-	payload uint64 // a hash
-	start   time.Time
-	timeout time.Duration
+// retryIDOf returns a hash of the retry_id, whose length has no limit of its own, or 0 if there is none.
+func retryIDOf(s *rpc.Step) uint64 {
+	if s.Retry.ID == "" {
+		return 0
+	}
+	return maphash.String(retrySeed, s.Retry.ID)
 }
-
-func (r request) deadline() time.Time { return r.start.Add(r.timeout) }
 
 // isRetryOf reports whether a call that has just ended is the next attempt of an earlier one.
 func (c *call) isRetryOf(earlier *call) bool {
-	this, last := c.request, earlier.request
-	if c.Method != earlier.Method || c.Kind != earlier.Kind || this.payload != last.payload {
-		return false
-	}
-	keepsDeadline := this.timeout <= last.timeout-retryPauseMin &&
-		this.deadline().Sub(last.deadline()).Abs() < deadlineJitter
-	if !keepsDeadline || this.start.Before(earlier.end) || c.Error != "" {
-		return false
-	}
-	open := map[string]bool{}
-	for _, r := range earlier.Results {
-		open[r.Name] = open[r.Name] || (r.failsCall() && r.Executed == "no")
-	}
-	return !slices.ContainsFunc(c.Results, func(r result) bool { return !r.Extra && !open[r.Name] })
+	return c.retryID != 0 && c.retryID == earlier.retryID && c.Method == earlier.Method
 }
 
 // takeRetriedBy removes and returns the failed call that a call has retried, or returns nil. The retry takes over its
@@ -63,23 +43,26 @@ func (r *Recorder) takeRetriedBy(retry *call) *call {
 	return earlier
 }
 
-// continueFrom makes a retry stand for the whole call. dropped has the nodes that discovery no longer lists.
-func (c *call) continueFrom(earlier *call, dropped []string) {
+// continueFrom makes a retry stand for the whole call. last is its last step.
+func (c *call) continueFrom(earlier *call, last *rpc.Step) {
+	c.key, c.Start, c.Retries = earlier.key, earlier.Start, earlier.Retries+1
+	c.Millis = millis(c.end.Sub(time.UnixMilli(c.Start)))
+	if !last.Retry.IsPartial {
+		return
+	}
 	asked := map[string]bool{}
 	for _, r := range c.Results {
 		asked[r.Name] = true
 	}
 	for _, r := range earlier.Results {
 		if !asked[r.Name] {
-			r.Excused = r.Excused || slices.Contains(dropped, r.Name)
+			r.Excused = r.Excused || slices.Contains(last.Dropped, r.Name)
 			c.Results = append(c.Results, r)
 		}
 	}
-	c.key, c.ID, c.Trace = earlier.key, earlier.ID, earlier.Trace
-	c.Start, c.Targets, c.Retries = earlier.Start, earlier.Targets, earlier.Retries+1
-	c.Millis = millis(c.end.Sub(time.UnixMilli(c.Start)))
+	c.Error = earlier.Error // if this attempt was refused, the caller keeps the results that it has
+	c.ID, c.Trace, c.Targets = earlier.ID, earlier.Trace, earlier.Targets
+	c.LeftOut, c.LeftOutCount = earlier.LeftOut, earlier.LeftOutCount
 	c.minReplies, c.expect, c.incomplete = earlier.minReplies, earlier.expect, earlier.incomplete
-	if earlier.Outcome != "" {
-		c.deriveOutcome()
-	}
+	c.deriveOutcome()
 }

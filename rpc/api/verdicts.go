@@ -44,7 +44,7 @@ func ExplainedVerdicts() []VerdictExplanation {
 		},
 		{
 			"abandoned", "The caller canceled the call, or had enough replies.", "no if nothing was sent, otherwise maybe",
-			"Nothing, the caller requested this (--min-replies).",
+			"If the caller gave up, find the slow node with `starling top`.",
 		},
 		{"not_attempted", "The request was not sent, because a local limit or the deadline was reached first, or a rolling call has stopped.", "no", "After a stop, correct the failure that the reason names. Otherwise retry with a longer timeout (--timeout) or fewer calls at the same time."},
 	}

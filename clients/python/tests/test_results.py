@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from starlingmesh import Error
-from starlingmesh._calls import _not_executed, multicall
+from starlingmesh._calls import _not_executed, call, multicall
 from starlingmesh._read import read_results
 from starlingmesh._schema import message
 
@@ -53,6 +53,23 @@ def test_a_retry_excuses_a_node_that_discovery_has_dropped_and_asks_the_others_a
     results = end.value.value
     assert [(r.verdict, r.excused) for r in results] == [("replied", False), ("down", True)]
     assert (results.outcome, results.left_out) == ("all", ())
+
+
+def test_the_attempts_of_one_call_share_an_id_that_no_other_call_has() -> None:
+    late = {"name": "late", "node_id": "1", "verdict": "no_handler", "executed": "no"}
+    many: Any = multicall("m", retry="if_not_executed", timeout=600, expect=2)
+    one: Any = call("m", retry="if_not_executed", timeout=600, node="late")
+    first = next(many).message
+    ids = [first.retry_id, next(one).message.retry_id]
+    assert (first.is_retry, first.expect) == (False, 2)
+
+    many.send(message("CallDone")(multicall={"verdicts": [late]}))
+    one.send(message("CallDone")(call={"verdict": late}))
+
+    second = next(many).message
+    assert second.is_retry
+    assert [second.retry_id, next(one).message.retry_id] == ids
+    assert len({"", *ids}) == 3
 
 
 def test_a_retry_excuses_no_node_that_the_caller_has_named() -> None:

@@ -1,5 +1,7 @@
 // The list of calls: for each a strip with one bar per node, and the results when it is open.
-import { clock, compare, count, duration, element, isInUse, setRich, setText, sortable, svg, toggle, updateList } from './dom.js';
+import {
+  clock, compare, count, duration, element, isInUse, setChildren, setRich, setText, sortable, svg, toggle, updateList,
+} from './dom.js';
 
 const usual = 10; // successful calls
 const usualFailures = 5; // of each method
@@ -70,11 +72,14 @@ function fill(item, c, verdicts) {
   c.results.forEach((r) => { r.order = sortable(nameOf(r)); });
   c.results.sort((a, b) => compare(a.order, b.order));
   const part = (name, ...children) => element('span', { class: name }, ...children);
-  item.firstChild.replaceChildren(
+  setChildren(item.firstChild,
     part('time quiet', clock(c.start)), part('method', c.method), strip(c.results),
     part('outcome', c.failed ? part('bad', part('mark')) : '', setRich(element('span'), outcome(c))),
     part('elapsed number', duration(c.ms)));
-  item.querySelector('.results')?.replaceWith(details(c, verdicts));
+  const results = item.querySelector('.results');
+  if (results) {
+    setChildren(results, ...details(c, verdicts).childNodes);
+  }
 }
 
 // outcome counts the results and names the nodes that failed, for example "outcome some: 3 replied, 1 down (node-4)".
@@ -82,21 +87,42 @@ function outcome(c) {
   if (c.error) {
     return c.error;
   }
-  if (c.broadcast) {
+  if (c.broadcast && !c.canceled) {
     return `${c.count > 1 ? `${c.count} messages ` : ''}sent without confirmation`;
   }
-  const describe = ([label, list]) => `${list.length} ${label}${kind(list[0]) === 'good' || label === 'abandoned' ? '' : ` (${names(list)})`}`;
+  const byNode = Map.groupBy(c.results, (r) => r.name);
+  const shortName = (r) => (r.pid && byNode.get(r.name).length > 1 ? `${r.name} pid ${r.pid}` : r.name);
+  const describe = ([label, list]) => {
+    const isExpected = kind(list[0]) === 'good' || (label === 'abandoned' && !c.failed);
+    return `${list.length} ${label}${isExpected ? '' : ` (${names([...new Set(list.map(shortName))])})`}`;
+  };
   const groups = [...Map.groupBy(c.results, labelOf)].sort((a, b) => b[1].length - a[1].length);
   const more = groups.length > labelsMax ? ', and others' : '';
   const counts = groups.slice(0, labelsMax).map(describe).join(', ') || 'no target';
-  const whole = c.enough ? 'enough replies: ' : `outcome ${c.outcome}: `;
-  return `${c.outcome ? whole : ''}${counts}${more}${c.retries ? `, after ${count(c.retries, 'retry', 'retries')}` : ''}`;
+  const retries = c.retries ? `, after ${count(c.retries, 'retry', 'retries')}` : '';
+  return `${prefix(c)}${counts}${more}${lacking(c)}${retries}`;
 }
 
-function names(results) {
-  const nodes = [...new Set(results.map((r) => r.name))];
-  const more = nodes.length - namesMax;
-  return `${nodes.slice(0, namesMax).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+function prefix(c) {
+  if (c.canceled) {
+    return 'the caller gave up: ';
+  }
+  if (!c.outcome) {
+    return '';
+  }
+  return c.enough ? 'enough replies: ' : `outcome ${c.outcome}: `;
+}
+
+// lacking returns what a failed call lacks besides its results.
+function lacking(c) {
+  if (c.failed && c.left_out) {
+    return `, ${c.left_out_count} left out (${names(c.left_out, c.left_out_count)})`;
+  }
+  return c.outcome === 'unknown' && c.problem ? `; ${c.problem}` : '';
+}
+
+function names(list, all = list.length) {
+  return `${list.slice(0, namesMax).join(', ')}${all > namesMax ? ` and ${all - namesMax} more` : ''}`;
 }
 
 // strip draws one bar for each node, in the order of their names, so that a node that often fails is a column in the list. If there are many
@@ -127,7 +153,7 @@ function details(c, verdicts) {
   const failed = new Set(sorted.filter((r) => kind(r) !== 'good' && !r.excused).map(verdictOf));
   return element('div', { class: 'results' },
     element('p', { class: 'quiet' }, `${c.kind} ${c.id ?? ''}${c.count > 1 ? `, a batch of ${c.count} messages` : ''}${c.retries ? `, ${count(c.retries, 'retry', 'retries')}` : ''}${c.trace ? `, trace ${c.trace}` : ''}`),
-    c.problem ? explanation(`Outcome ${c.outcome}`, c.problem) : '',
+    c.problem && c.outcome ? explanation(`Outcome ${c.outcome}`, c.problem) : '',
     ...[...failed].filter((v) => verdicts[v]).map((v) => explanation(v, verdicts[v].join(' '))),
     results.some((r) => r.excused) ? explanation('excused', 'The instance starts or stops, so its failure does not fail the call.') : '',
     list,

@@ -3,6 +3,7 @@ package retry
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +31,7 @@ func (c Caller) Multicall(
 	began, attempts := time.Now(), Within(timeout)
 	targets, minReplies := r.GetTargets(), r.GetMinReplies()
 	r.AwaitRestarts = true // between two sidecars, an instance has no failure to retry
+	r.RetryId = rand.Text()
 
 	merged, err := c.Send(r, timeout)
 	for err != nil {
@@ -55,6 +57,7 @@ func (c Caller) Multicall(
 		}
 		r.Targets = targetsOf(open, targets, minReplies)
 		r.MinReplies = minReplies - min(replied, minReplies)
+		r.IsRetry = true
 		r.ExcuseDropped = len(targets.GetNodes()) == 0
 		newer, err := c.Send(r, left)
 		if err != nil {

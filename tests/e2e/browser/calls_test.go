@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/starlingmesh/starling/cmd/starling/localcluster"
 	"github.com/starlingmesh/starling/rpc/client"
@@ -89,7 +91,7 @@ func TestCallsAndListsReportAnAbsentInstanceUntilItIsForgotten(t *testing.T) {
 
 	multicall(t, w, localcluster.EchoMethod)
 
-	b.shows(".outcome", "outcome unknown: 2 replied")
+	b.shows(".outcome", "outcome unknown: 2 replied, 1 left out (node-3)")
 	b.wait(`document.querySelector('.outcome .bad') !== null`)
 	b.press(".call", "outcome unknown")
 	b.shows(".results", "node-3")
@@ -120,7 +122,7 @@ func TestEachWorkerHasItsResult(t *testing.T) {
 
 	multicall(t, w, "purge", client.AllApplications())
 
-	b.shows(".outcome", "1 app_error exit_1 (node-1)")
+	b.shows(".outcome", fmt.Sprintf("1 app_error exit_1 (node-1 pid %d)", os.Getpid()))
 	b.press(".call", "1 replied")
 	b.shows(".results li:first-child", fmt.Sprintf("node-1 (broken, pid %d)", os.Getpid()))
 	b.shows(".results li:first-child", "app_error exit_1")
@@ -185,6 +187,99 @@ func TestARetriedCallHasOneRow(t *testing.T) {
 	if n, red := b.eval(rows(localcluster.EchoMethod)), b.eval(redCalls); n != "1" || red != "0" {
 		t.Errorf("the call has %s rows, of which %s are marked as failed", n, red)
 	}
+}
+
+func TestARetriedCallToOneNodeHasOneRow(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 1})
+	var calling sync.WaitGroup
+	calling.Go(func() {
+		result, err := w.Node(1).Client().Call(t.Context(), "", "late", client.Payload{},
+			client.OwnerOf("key"), client.RetryIfNotExecuted(), client.Timeout(5*time.Minute))
+		if err != nil || !result.OK() {
+			t.Errorf("the call returns %+v, %v", result, err)
+		}
+	})
+	b.shows(".outcome", "refused: ") // the key has no owner
+
+	w.Serve(w.Node(1), "late", clustertest.Echo)
+	calling.Wait()
+
+	b.shows(".outcome", "1 replied, after ")
+	if n, red := b.eval(rows("late")), b.eval(redCalls); n != "1" || red != "0" {
+		t.Errorf("the call has %s rows, of which %s are marked as failed", n, red)
+	}
+}
+
+func TestALaterCallDoesNotReplaceAFailedOne(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 1})
+	// Both calls have one deadline and one payload, as those of one HTTP request can have.
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	call := func() {
+		t.Helper()
+		if _, err := w.Node(1).Client().Call(ctx, "node-1", localcluster.EchoMethod, client.Text("same")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mustRun(t, w, w.Node(1), "drain")
+	call()
+	b.shows(".outcome", "1 rejected (node-1)")
+
+	mustRun(t, w, w.Node(1), "drain", "--undo")
+	call()
+
+	b.shows("#call-list", "1 replied")
+	if n, red := b.eval(rows(localcluster.EchoMethod)), b.eval(redCalls); n != "2" || red != "1" {
+		t.Errorf("two calls have %s rows, of which %s are marked as failed", n, red)
+	}
+}
+
+func TestACallThatItsCallerGaveUpHasFailed(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 2})
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	w.Serve(w.Node(2), "hang", func(context.Context, *client.Request) (client.Payload, error) {
+		giveUp()
+		<-t.Context().Done()
+		return client.Payload{}, nil
+	})
+
+	_, err := w.Node(1).Client().Multicall(ctx, "hang", client.Payload{}, client.To("node-2"),
+		client.Timeout(5*time.Minute))
+
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("the call returns %v", err)
+	}
+	b.shows(".outcome", "the caller gave up: 1 abandoned (node-2)")
+	b.press(".call", "gave up")
+	said := b.shows(".results", "find the slow node")
+	if strings.Contains(said, "min-replies") || b.eval(redCalls) != "1" {
+		t.Errorf("%s calls are marked as failed, and the details are:\n%s", b.eval(redCalls), said)
+	}
+	b.picture("gave-up")
+}
+
+func TestACallThatFailsWithoutAFailedResultSaysWhy(t *testing.T) {
+	w, b := visitCluster(t, localcluster.Options{Nodes: 1})
+
+	multicall(t, w, localcluster.EchoMethod, client.Expect(2))
+	if _, err := w.Node(1).Client().Call(t.Context(), "nobody", "by.library", client.Payload{}); err == nil {
+		t.Error("the call to an unknown node was not refused")
+	}
+	if said, code := w.Run("call", "nobody", "by.command", "--socket", w.Node(1).Socket()); code == 0 {
+		t.Errorf("the command was not refused: %s", said)
+	}
+
+	b.wait(redCalls + " === 3")
+	b.shows("#call-list", "outcome unknown: 1 replied; 1 of 2 expected nodes replied")
+	for i, method := range []string{"by.command", "by.library"} {
+		row := b.shows(fmt.Sprintf("#call-list > li:nth-child(%d)", i+1), "refused: ")
+		if !strings.Contains(row, "nobody") || b.eval(rows(method)) != "1" {
+			t.Errorf("want a row for %s, and the node's name in %q", method, row)
+		}
+	}
+	b.press(".call", "by.library")
+	b.picture("refused")
 }
 
 func TestAnOpenRowAndTheFocusStayInPlace(t *testing.T) {
