@@ -149,7 +149,7 @@ func typeBreaks(t *testing.T, was, now string, modules ...string) []string {
 				case name == "":
 				case strings.Contains(declared, "function "+name+"("):
 					program.WriteString(functionAssertions(oldName, newName))
-				case strings.Contains(declared, "type "+name+"<T> ="): // its parameter has no default
+				case regexp.MustCompile(`(type|interface) ` + name + `<\w+>`).MatchString(declared): // without a default
 					program.WriteString(assertions(oldName+"<unknown>", newName+"<unknown>", false))
 				default:
 					program.WriteString(assertions(oldName, newName, !onlyType && list[1] == ""))
