@@ -146,11 +146,16 @@ func (r *Report) Consequences() []string {
 	return append(lines, ofInstances...)
 }
 
+// OrOtherCluster ends the remedy for a rejected key. A node cannot distinguish a wrong key from that of another cluster
+// with the same name in discovery, and the same key would merge those two.
+const OrOtherCluster = "; if that is another cluster, give each cluster its own name in discovery.sources"
+
 // connectionFix returns the remedy for failed connections to some nodes.
 func connectionFix(cause overlay.Cause, names []string) string {
 	switch cause {
 	case overlay.CauseKey:
-		return "use the same security.key and cluster, or the same authority_file, on this node and on " + list(names)
+		return "use the same security.key and cluster, or the same authority_file, on this node and on " + list(names) +
+			OrOtherCluster
 	case overlay.CauseRefused:
 		return "start the sidecar of " + list(names) + ", or remove it from discovery if it is retired"
 	case overlay.CauseSilent:
